@@ -15,13 +15,13 @@ import {
 } from './findings/facts.js';
 import { SEVERITIES, type Finding } from './findings/finding.js';
 import { findInLinks } from './findings/link-findings.js';
+import { findEvictions, findFullMemory, findFullPrefixes } from './findings/memory-findings.js';
 import { withDnsFinding } from './findings/dns-findings.js';
 import { findInEncryption, findInNodes } from './findings/node-findings.js';
 import { findUnchecked } from './findings/unchecked-findings.js';
 import {
   findAdvice,
   findFailingCommands,
-  findFullPrefixes,
   findHangingCommands,
   findIncompleteIndexes,
   findInAccess,
@@ -30,9 +30,10 @@ import {
   findInFollowing,
   findLimitHits,
   findPausedClients,
+  findReadOnly,
   findStuckTransactions,
 } from './findings/usage-findings.js';
-import { verdictOf, type Verdict } from './verdict.js';
+import { affectsRequests, verdictOf, type Verdict } from './verdict.js';
 import { outageOf, outageOfCluster, type Outage } from './health.js';
 import { metricsPageAt, parseStatus } from './node-status.js';
 
@@ -69,10 +70,9 @@ export function factSourcesOf(admin: AdminClient, timeouts?: CheckTimeouts): Fac
 
 /** Pure: the same facts give the same findings. */
 export function diagnose(facts: Facts): Finding[] {
-  const found = withDnsFinding(facts, [
-    ...findInCluster(facts),
-    ...findCoordinators(facts),
+  const others = [
     ...findStuckTransactions(facts),
+    ...findReadOnly(facts),
     ...findInBackups(facts),
     ...findInArchive(facts),
     ...findInFollowing(facts),
@@ -82,11 +82,20 @@ export function diagnose(facts: Facts): Finding[] {
     ...findInLinks(facts),
     ...findThrottledNodes(facts),
     ...findIdleCores(facts),
+    ...findFullMemory(facts),
     ...findFullPrefixes(facts),
+    ...findEvictions(facts),
     ...findIncompleteIndexes(facts),
     ...findLimitHits(facts),
     ...findPausedClients(facts),
     ...findAdvice(facts),
+  ];
+  // The first finding has the next step. Nothing can be repaired without nodes and quorums, so they come first.
+  const found = withDnsFinding(facts, [
+    ...findInCluster(facts),
+    ...findCoordinators(facts),
+    ...others.filter(affectsRequests),
+    ...others.filter((finding) => !affectsRequests(finding)),
   ]);
   found.push(...findFailingCommands(facts, found), ...findHangingCommands(facts, found));
   found.push(...findUnchecked(facts, found));

@@ -61,6 +61,8 @@ export interface Gone {
   readonly cause: Removal['cause'] | 'never_seen';
   readonly version: number | null;
   readonly existed: boolean;
+  /** How long ago the key was evicted. Null for other causes, and if the shard's leader doesn't know or wasn't asked. */
+  readonly ageMs: number | null;
   /** How many of the shard's recent changes its leader retains, or null if unknown. Older removals can't be traced. */
   readonly keptChanges: number | null;
   /**
@@ -201,14 +203,21 @@ class OptionalCalls {
     { key, shard, leader }: Place,
     { cause, version, hasExisted }: Removal,
   ): Promise<Gone> {
-    const gone = { cause, version, existed: hasExisted, keptChanges: null, requests: null };
+    const gone = { cause, version, existed: hasExisted, ageMs: null, keptChanges: null, requests: null };
     const hasSender = cause === 'deleted' || cause === 'cleared';
-    if (!hasSender && cause !== 'no_trace') return gone;
+    if (!hasSender && cause !== 'no_trace' && cause !== 'evicted') return gone;
+    if (cause === 'no_trace' && this.isDenied('trace', 'older evictions')) return gone;
     if (hasSender && this.isDenied('trace', 'who deleted it')) return gone;
     const asked = nodes.filter(({ grpc }) => hasSender || grpc === leader);
     const replies = (await mapConcurrently(asked, (node) => this.traceAt(node, key, shard))).flat();
     const ofLeader = replies.find(({ address }) => address === leader);
     const keptChanges = ofLeader?.keptChanges ?? null;
+    const seconds = ofLeader?.evictedSecondsAgo;
+    const ageMs = seconds === undefined ? null : 1000 * seconds;
+    if (cause === 'evicted') return { ...gone, ageMs };
+    // The leader remembers evictions for longer than other changes. Clearing the shard didn't affect a key that was gone.
+    if (!hasExisted && ageMs !== null)
+      return { ...gone, cause: 'evicted', version: null, existed: true, ageMs, keptChanges };
     if (!hasExisted && ofLeader?.hasAllChanges === true)
       return { ...gone, cause: 'never_seen', version: null, keptChanges };
     if (!hasSender || replies.length === 0) return { ...gone, keptChanges };
@@ -225,7 +234,7 @@ class OptionalCalls {
   private async traceAt({ id: node, grpc: address }: Node, key: Uint8Array, shard: number) {
     if (this.lacks.trace !== null) return [];
     const call = this.admin.at(address).call('traceKey', { key, shard });
-    const reply = await this.orNote(call, `couldn't read node ${node}'s recent deletes`);
+    const reply = await this.orNote(call, `couldn't read node ${node}'s recent deletes and evictions`);
     return reply === null ? [] : [{ ...reply, node, address }];
   }
 

@@ -29,11 +29,15 @@ const FAILING_KINDS: ReadonlySet<FindingKind> = new Set([
   'transactions_stuck',
 ]);
 
+export function affectsRequests({ kind }: Finding): boolean {
+  return FAILING_KINDS.has(kind);
+}
+
 export function verdictOf(findings: readonly Finding[], outage: Outage | null, isReadOnly: boolean): Verdict {
   if (outage !== null) return { health: 'failing', headline: outage.headline };
   const problems = findings.filter(({ severity }) => severity === 'problem');
   const found = `${count(problems.length, 'problem')} found`;
-  if (problems.some(({ kind }) => FAILING_KINDS.has(kind)))
+  if (problems.some(affectsRequests))
     return { health: 'failing', headline: `Some requests fail or hang: ${found}` };
   if (problems.length > 0) return { health: 'degraded', headline: `The cluster needs attention: ${found}` };
   if (findings.some(({ severity }) => severity === 'unknown'))

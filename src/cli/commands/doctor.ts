@@ -31,6 +31,7 @@ async function examine(run: CommandRun): Promise<number> {
   const { health, headline, facts, outage, findings: found } = await examineCluster(factSourcesOf(run));
   const findings = found.map((finding) => ({
     ...finding,
+    next: finding.next.replace(/`(quorate [^`]+)`/g, (_, command: string) => `\`${run.asTyped(command)}\``),
     commands: finding.commands.map((command) => run.asTyped(command)),
   }));
   const { clusterId, nodes } = facts;

@@ -11,11 +11,12 @@ import type { CommandSetup } from '../runtime/command-setup.js';
 
 const HELP = `
 If the key is missing, the command searches the shard's recent changes for the cause. It also searches each node's
-recent delete requests for the client that deleted the key. Both histories are short.
+recent delete requests for the client that deleted the key. Both histories are short. Each node also remembers about its
+last 100,000 evictions, with their times, unless keys.sampling is off.
 
-To see who deleted the key, you need the quorate|trace permission, which the admin role has. The same permission is
-needed to see the tier (memory or disk) of a key whose rule sets --max-disk. The command reads the key, which counts as
-an access.`;
+To see who deleted the key or when it was evicted, you need the quorate|trace permission, which the admin role has.
+The same permission is needed to see the tier (memory or disk) of a key whose rule sets --max-disk. The command reads
+the key, which counts as an access.`;
 
 export function define(command: Command, { cluster }: CommandSetup): void {
   cluster
@@ -82,22 +83,23 @@ function stateText({ entry, gone }: Explanation): string {
   return (entry?.freshMs ?? 1) > 0 ? 'present' : 'present but stale';
 }
 
-function causeText({ cause, version, existed, keptChanges }: Gone): string {
+function causeText({ cause, version, existed, ageMs, keptChanges }: Gone): string {
   const at = version === null ? '' : `, at version ${version}`;
   switch (cause) {
     case 'deleted':
     case 'expired':
       return `${cause}${at}`;
     case 'evicted':
-      return `evicted to free memory${at}`;
+      return `evicted to free memory${ageMs === null ? '' : ` ${durationText(ageMs)} ago`}${at}`;
     case 'cleared':
       return `its shard was cleared${at}${existed ? '' : '; the key may or may not have existed before that'}`;
     case 'never_seen':
       return "never existed: its shard still has its full change history, and the key isn't in it";
     case 'no_trace':
-      return keptChanges === null
-        ? "not found in its shard's recent changes; older changes aren't kept"
-        : `not found in its shard's last ${count(keptChanges, 'change')}; older changes aren't kept`;
+      return (
+        `not found in its shard's ${keptChanges === null ? 'recent changes' : `last ${count(keptChanges, 'change')}`}; older changes aren't kept. ` +
+        'It may have been evicted, expired or been deleted before that, or never have existed'
+      );
     case 'unknown':
       return "cause unknown: the shard's change history has a gap, or the key changes constantly";
   }

@@ -151,7 +151,9 @@ async function list(run: CommandRun): Promise<void> {
   const cluster = await run.call('cluster', { forwarded: false });
   const shards = shardsWithSlots(cluster).length;
   if (stored.length === 0)
-    return run.print({ shards, rules: [] }, ['there are no rules; create one with `quorate rules set`']);
+    return run.print({ shards, rules: [] }, [
+      'there are no rules; create one with `quorate rules set`. `quorate top --prefixes` shows what uses the memory',
+    ]);
   const nodes = cluster.nodes.filter(({ state, isAlive }) => isAlive && state !== 'removed');
   const reports = ruleReportsOf(
     await Promise.all(nodes.map(({ id, addresses }) => statusOf(run, id, addresses.grpc))),

@@ -1,8 +1,8 @@
 /**
  * `quorate top`: shows every node's throughput and latency, computed from two reads of its metrics, or the cluster's
- * hot and big keys.
+ * hot and big keys, or its key prefixes.
  */
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
 
 import type { NodeId } from '../../foundation/base/index.js';
 import { fieldOf, lineOf } from '../../operations/bytes-text.js';
@@ -14,6 +14,7 @@ import { isOver } from '../../operations/plans.js';
 import { bytesText, count, durationText } from '../../operations/text.js';
 import type { BigKey, ClusterResponse, HotKey, TopKeysResponse } from '../../foundation/ports/index.js';
 import { planData, progressLine } from '../output/cluster-text.js';
+import { describePrefixes } from '../output/prefix-text.js';
 import { alignColumns, silentNodeLines } from '../output/tables.js';
 import { countBetween } from '../runtime/arguments.js';
 import { repeat, type CommandRun } from '../runtime/command-run.js';
@@ -32,10 +33,13 @@ Columns:
   cold          size of the keys and values on disk, if a prefix has a rule with --max-disk (see quorate rules)
   cold reads/s  reads that were served from disk
 With --keys, hot keys are estimated from a sample of the last minute's commands, including scripts and transactions. Big
-keys are found by an incremental scan while the command runs. Keys that you aren't allowed to read are shown as (hidden).`;
+keys are found by an incremental scan while the command runs. Keys that you aren't allowed to read are shown as (hidden).
+With --prefixes, a prefix is the start of a key up to its first colon, and needs no rule. Sizes are estimated from a
+sample, and count each key once, not once per replica. Reads and evictions cover up to the last 20 minutes.`;
 
 interface TopOptions {
   readonly keys?: boolean;
+  readonly prefixes?: boolean;
   readonly limit: number;
   readonly once?: boolean;
 }
@@ -43,9 +47,15 @@ interface TopOptions {
 export function define(top: Command, { cluster }: CommandSetup): void {
   top
     .option('--keys', 'show hot keys and big keys instead of nodes')
+    .addOption(
+      new Option(
+        '--prefixes',
+        'show the memory, hit rate and evictions of key prefixes instead of nodes',
+      ).conflicts('keys'),
+    )
     .option(
       '--limit <COUNT>',
-      'with --keys: how many hot keys and big keys to show',
+      'with --keys or --prefixes: how many of each to show',
       countBetween(1, 100),
       10,
     )
@@ -55,6 +65,7 @@ export function define(top: Command, { cluster }: CommandSetup): void {
       examples: [
         'quorate top                                                   # until Ctrl-C',
         'quorate top --keys                                            # the hottest and biggest keys',
+        'quorate top --prefixes --once                                 # what uses the memory',
         "quorate top --json | jq -c '[.nodes[].operationsPerSecond]'   # one line per second, for scripts",
       ],
     })
@@ -66,9 +77,21 @@ const EVERY_MS = 1_000;
 const PAGE_MS_MAX = 2_000;
 
 /** Resolves to the exit code, after Ctrl-C. */
-async function watch(run: CommandRun, { keys, limit, once = false }: TopOptions): Promise<number | void> {
-  const look = keys === true ? (frame: CommandRun) => showTopKeys(frame, limit, once) : await beginLoads(run);
+async function watch(
+  run: CommandRun,
+  { keys, prefixes, limit, once = false }: TopOptions,
+): Promise<number | void> {
+  let look: (frame: CommandRun) => Promise<void>;
+  if (keys === true) look = (frame) => showTopKeys(frame, limit, once);
+  else if (prefixes === true) look = (frame) => showPrefixes(frame, limit);
+  else look = await beginLoads(run);
   return once ? look(run) : repeat(run, EVERY_MS, look);
+}
+
+async function showPrefixes(run: CommandRun, limit: number): Promise<void> {
+  const reply = await run.call('prefixes', { forwarded: false, assignedShards: [] });
+  const prefixes = reply.prefixes.map(({ prefix, ...row }) => ({ ...fieldOf('prefix', prefix), ...row }));
+  run.print({ ...reply, prefixes }, describePrefixes(reply, limit));
 }
 
 /** Reads the initial metrics, and returns a function that shows the load since its previous call. */

@@ -10,9 +10,9 @@ import {
 import type { ClusterResponse, NodeInfo } from '../../foundation/ports/index.js';
 import { describeUnknownZones, leaderZonesOf } from '../../foundation/settings/index.js';
 import { findWeakShards, namesOf, WAIT_FOR_LOADING, withoutWaitingShards } from '../health.js';
-import { loadingOf, parseStatus } from '../node-status.js';
+import { diskFailuresOf, loadingOf, parseStatus } from '../node-status.js';
 import { STUCK_MS } from '../plans.js';
-import { count, durationText } from '../text.js';
+import { count, durationText, shellWord } from '../text.js';
 import {
   isExpectedNode,
   nodesText,
@@ -24,6 +24,7 @@ import {
 } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';
 import { findBrokenLinks } from './link-findings.js';
+import { hasMemoryFor } from './memory-findings.js';
 import { findInShards } from './shard-findings.js';
 
 /** With fewer replicas than this, a shard can't survive a node failure. */
@@ -132,7 +133,7 @@ function* checkLeaderZones(
       'start nodes with that zone in their --label, or correct the setting',
       known.length === 0
         ? 'quorate config reset leader.zones'
-        : `quorate config set leader.zones ${known.join()}`,
+        : `quorate config set leader.zones ${shellWord(known.join())}`,
     );
   const outside = shards.filter(
     ({ id, replicas }) =>
@@ -146,10 +147,8 @@ function* checkLeaderZones(
     );
 }
 
-function* checkReplicas(
-  { nodes, replicas }: ClusterResponse,
-  { isReplicasDefault }: Facts,
-): Iterable<Finding> {
+function* checkReplicas({ nodes, replicas }: ClusterResponse, facts: Facts): Iterable<Finding> {
+  const { isReplicasDefault } = facts;
   const members = nodes.filter(({ state }) => state === 'up');
   const machines = countMachines(members);
   // The nodes of a server with `--processes` can hold only one replica of a shard between them.
@@ -173,7 +172,10 @@ function* checkReplicas(
       `${startMore}. Once there are three, raise the number of replicas`,
       raise,
     );
-  else if (replicas === 1 && isReplicasDefault === true) {
+  else if (!hasMemoryFor(facts, (dataBytes) => (dataBytes * SAFE_REPLICAS) / replicas)) {
+    const next = `the nodes lack the memory for more copies. Add memory or nodes, and then run \`${raise}\``;
+    yield (replicas === 1 && isReplicasDefault === true ? problem : notice)('too_few_replicas', what, next);
+  } else if (replicas === 1 && isReplicasDefault === true) {
     // Before cluster version 8, it wasn't recorded whether the operator chose one replica.
     const next = `${enough}. If one copy is intended, confirm that with \`quorate config set replicas 1\``;
     yield problem('too_few_replicas', what, next, raise);
@@ -299,8 +301,8 @@ function findInMembers(cluster: ClusterResponse, { nodes, clusterId }: Facts): F
       const facts = nodes.find(({ id }) => id === member.id);
       const isRunning = facts !== undefined && isExpectedNode(facts, clusterId);
       if (isRunning && loadingOf(member.id, facts.status) !== null) return [];
-      if (isRunning) return checkConnections(member, cluster) ?? checkState(member, cluster);
-      if (member.isAlive) return checkState(member, cluster);
+      if (isRunning) return checkConnections(member, cluster) ?? checkState(member, cluster, facts);
+      if (member.isAlive) return checkState(member, cluster, facts);
       if (facts?.status) return [addressTaken(member, cluster, facts.status.clusterId, facts.status.nodeId)];
       const wasLowOnDisk = links.some(({ node, isLowOnDisk }) => node === member.id && isLowOnDisk);
       return [nodeAway(member, cluster, facts?.isLate === true ? FROZEN : wasLowOnDisk ? DISK_FULL : EXITED)];
@@ -421,7 +423,11 @@ function removal({ id }: NodeInfo): string {
   return `quorate node remove ${id}`;
 }
 
-function checkState({ id, state, isFlapping }: NodeInfo, { plans }: ClusterResponse): Finding[] {
+function checkState(
+  { id, state, isFlapping }: NodeInfo,
+  { plans }: ClusterResponse,
+  facts: NodeFacts | undefined,
+): Finding[] {
   if (state === 'joining')
     return [
       problem(
@@ -439,7 +445,9 @@ function checkState({ id, state, isFlapping }: NodeInfo, { plans }: ClusterRespo
   }
   const isLeaving = plans.some((plan) => plan.kind === 'remove' && plan.node === id && plan.endedMs === 0);
   if (state !== 'drained' || isLeaving) return [];
-  const next = 'put it back into service, or remove it from the cluster';
-  const commands = [`quorate node undrain ${id}`, `quorate node remove ${id}`];
-  return [notice('node_drained', `node ${id} is drained`, next, ...commands)];
+  const [what, remove] = [`node ${id} is drained`, `remove it with \`quorate node remove ${id}\``];
+  if (facts?.status && diskFailuresOf(facts.status) > 0)
+    return [notice('node_drained', what, `its disk has failed a check, so replace the disk, or ${remove}`)];
+  const next = `if you no longer need it, ${remove}. To put it back into service`;
+  return [notice('node_drained', what, next, `quorate node undrain ${id}`)];
 }

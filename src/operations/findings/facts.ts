@@ -18,6 +18,7 @@ import type {
   ClusterResponse,
   DnsProblem,
   LimitUsage,
+  PrefixStats,
   StatusResponse,
   StuckTransaction,
 } from '../../foundation/ports/index.js';
@@ -57,6 +58,14 @@ export interface NodeReport {
   readonly unreachable?: readonly NodeId[];
   readonly dns?: readonly DnsProblem[];
   readonly coordinator?: NodeId;
+  /** See server/monitor/full-shards.ts. */
+  readonly fullShards?: readonly {
+    readonly shard: number;
+    readonly limit: 'memory.max' | 'memory.maxItems' | 'size';
+    readonly isClusterLimit: boolean;
+    readonly isNodeFull: boolean;
+  }[];
+  readonly isRejectingConnections?: boolean;
 }
 
 export function reportOf({ status }: NodeFacts): NodeReport {
@@ -76,6 +85,8 @@ export interface Facts {
   readonly advice: readonly Advice[];
   readonly firstLimit?: LimitUsage | undefined;
   readonly stuck: readonly StuckTransaction[];
+  /** What uses the memory. It is sampled only while memory is full. */
+  readonly prefixes?: readonly PrefixStats[] | undefined;
   /** Describes each check of the whole cluster whose facts are missing or incomplete. */
   readonly unchecked: readonly string[];
 }
@@ -138,7 +149,12 @@ async function collectThrough(sources: FactSources): Promise<Facts> {
     orFailure(sources.call('advice', {}, checkMs)),
     orFailure(sources.call('transactions', { forwarded: false }, checkMs)),
   ]);
+  const isFull = nodes.some((node) => (reportOf(node).fullShards ?? []).length > 0);
+  const sampled = isFull
+    ? await orFailure(sources.call('prefixes', { forwarded: false, assignedShards: [] }, checkMs))
+    : null;
   return {
+    prefixes: valueOf(sampled)?.prefixes,
     clusterId: asked.clusterId,
     cluster,
     nodes,
@@ -151,7 +167,9 @@ async function collectThrough(sources: FactSources): Promise<Facts> {
       ...describeGap("the shards' sizes", advised),
       ...describeGap('locked keys', transactions),
       // Hardly any other problem depends on the settings, so a user who may not read them can still check most clusters.
-      ...(QuorateError.is(config) && cluster?.readOnly !== '' ? describeGap('following', config) : []),
+      ...(QuorateError.is(config) && cluster?.readOnly !== ''
+        ? describeGap('why it is read-only', config)
+        : []),
     ],
   };
 }

@@ -72,6 +72,7 @@ export const FINDING_KINDS = [
   'small_nodes',
   'keys_evicted',
   'prefix_full',
+  'read_only',
   'index_incomplete',
   'limit_hit',
   'commands_failing',
@@ -111,7 +112,7 @@ export interface Finding {
   readonly kind: FindingKind;
   readonly severity: (typeof SEVERITIES)[number];
   readonly what: string;
-  /** What to do about it. The safe option comes first, and a command that may lose data is the last resort. */
+  /** What to do about it. A command that loses keys or makes writes fail belongs here, after its condition. */
   readonly next: string;
   /** Commands that can be run as is, in this order. */
   readonly commands: readonly string[];

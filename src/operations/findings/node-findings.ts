@@ -18,7 +18,6 @@ import {
   diskFailuresOf,
   loadingOf,
   membersKnownTo,
-  ruleReportsOf,
   secretProblemsOf,
 } from '../node-status.js';
 import { bytesText, count, durationText } from '../text.js';
@@ -27,6 +26,7 @@ import { isThrottled } from './cpu-findings.js';
 import { nodesText, replicasOn, reportOf, type Facts, type NodeFacts } from './facts.js';
 import { notice, problem, type Finding } from './finding.js';
 import { linksOf, type Link } from './link-findings.js';
+import { SHOW_PREFIXES } from './memory-findings.js';
 import { describeEncryption, encryptionOf, hasKey } from '../encryption-status.js';
 
 const CLOCK_OFFSET_MS_MAX = 250;
@@ -76,7 +76,6 @@ export function findInNodes(facts: Facts): Finding[] {
     ...own,
     ...findWrongAddresses(facts, dead),
     ...findLaggingReplicas(facts),
-    ...findFullMemory(facts),
     ...findSmallNodes(facts),
   ];
 }
@@ -204,11 +203,10 @@ function* checkRecent(
   const { id } = node;
   const { logWrites, slowLogWrites, failedCheckpoints, rejectedConnections, fencedReplicas } = recent;
   if (recent.corruptRecords > 0 && !isFailing) {
-    yield problem(
+    yield notice(
       'log_corrupt',
       `node ${id}: its disk returned corrupt data in the last hour`,
       `its replicas are replaced automatically. If it happens again, ${drainAdvice(id, cluster)}`,
-      `quorate node drain ${id}`,
     );
   }
   if (fencedReplicas > 0) {
@@ -239,7 +237,7 @@ function* checkRecent(
     );
   }
   if (rejectedConnections > 0) {
-    yield problem(
+    yield (reportOf(node).isRejectingConnections === false ? notice : problem)(
       'connections_rejected',
       `node ${id}: ${count(rejectedConnections, 'client connection')} rejected in the last minute because of a limit on connections, open files or memory`,
       'the metric quorate_connections_rejected_total says which. Look for clients that leak connections, or raise ' +
@@ -430,64 +428,14 @@ function* checkDisk(id: number, metrics: MetricsPage, { cluster, nodes }: Facts)
   }
 }
 
-/** Cluster settings that lower the nodes' own memory limits. If one is set to `node`, each node's own limit applies. */
-const LIMITS = ['memory.max', 'memory.maxItems'] as const;
-
-/** When memory is full, either writes are rejected or keys are evicted, depending on the eviction policy. */
-function* findFullMemory({ nodes, settings }: Facts): Iterable<Finding> {
-  const total = (amountOf: (node: NodeFacts) => number | undefined): [sum: number, where: string] => {
-    const amounts = nodes.map((node) => ({ id: node.id, amount: amountOf(node) ?? 0 }));
-    const ids = amounts.filter(({ amount }) => amount > 0).map(({ id }) => id);
-    return [amounts.reduce((sum, { amount }) => sum + amount, 0), nodesText(ids)];
-  };
-  const resets = LIMITS.filter((name) => (settings.get(name) ?? 'node') !== 'node').map(
-    (name) => `quorate config reset ${name}`,
-  );
-  const more =
-    resets.length > 0
-      ? "raise or reset the cluster's memory limits"
-      : 'restart the nodes with a higher --memory-max, or add nodes with --join';
-  const isEvicting = (settings.get('eviction.policy') ?? 'none') !== 'none';
-  const rules = ruleReportsOf(nodes.map(({ status }) => status));
-  const hasEvictingRule = rules.some(({ evict }) => evict !== null && evict !== 'never');
-  const [full, leaders] = total(({ metrics }) => metrics?.sum('shards_out_of_memory'));
-  if (full > 0) {
-    const what = `the cluster is rejecting writes: memory is full in ${count(full, 'shard')}, led by ${leaders}`;
-    if (resets.length > 0) yield problem('memory_full', what, more, ...resets);
-    else if (isEvicting) {
-      const next = `${more}. If you have just turned on eviction, check again in a minute. Otherwise, the policy or the prefix rules protect the remaining keys`;
-      yield problem('memory_full', what, next, 'quorate config get eviction.policy', 'quorate rules list');
-    } else if (hasEvictingRule) {
-      const next = `${more}. The remaining keys have no rule that evicts them; if some of them are only cached, give their prefix one`;
-      yield problem('memory_full', what, next, 'quorate rules list');
-    } else {
-      const next = `${more}. If it is acceptable to evict keys, you can turn on eviction instead`;
-      yield problem('memory_full', what, next, 'quorate config set eviction.policy lfu');
-    }
-  }
-  const [evicted, evictors] = total((node) => reportOf(node).recent?.evictedKeys);
-  if (evicted > 0) {
-    const what = `${evictors}: ${count(evicted, 'key')} evicted in the last minute to free memory`;
-    const next = `a cache needs no action, because eviction is turned on. If you need to keep every key, ${more}. Only if writes should fail instead of evicting keys`;
-    yield isEvicting || !hasEvictingRule
-      ? notice('keys_evicted', what, next, 'quorate config set eviction.policy none')
-      : notice(
-          'keys_evicted',
-          what,
-          `${next}, set the prefix rules again without --evict`,
-          'quorate rules list',
-        );
-  }
-}
-
 function* checkMemory(id: NodeId, metrics: MetricsPage): Iterable<Finding> {
   if (metrics.sum('memory_pressure') === 0) return;
   const left = bytesText(Math.max(0, metrics.sum('memory_available_bytes')));
   yield problem(
     'memory_low',
     `node ${id}: only ${left} of its container's memory is left, so its shards can't grow`,
-    "delete keys, raise the container's memory limit, or restart the node with a lower --memory-max",
-    'quorate top --keys',
+    "delete keys, raise the container's memory limit, or restart the node with a lower --memory-max, which needs eviction if its data exceeds that. To see what uses the memory",
+    SHOW_PREFIXES,
   );
 }
 

@@ -12,7 +12,7 @@ import { parseReadOnly, RESTART_REASONS } from '../../foundation/settings/index.
 import { lineOf } from '../bytes-text.js';
 import { LOST_HISTORY, lostHistoryChoices } from '../copies/source-history.js';
 import { continueRestore, describeRestore } from '../health.js';
-import { parseStatus, ruleArguments, ruleReportsOf, usageOf } from '../node-status.js';
+import { parseStatus, ruleReportsOf, usageOf } from '../node-status.js';
 import { bytesText, count, durationText, shellWord } from '../text.js';
 import { nodesText, reportOf, type Facts, type NodeFacts } from './facts.js';
 import { FINDING_KINDS, notice, problem, type Finding } from './finding.js';
@@ -116,6 +116,18 @@ export function findInArchive({ cluster }: Facts): Finding[] {
   ];
 }
 
+/** A cluster that a copy writes to is meant to reject other writes, and `findInFollowing` checks it. */
+export function findReadOnly({ settings }: Facts): Finding[] {
+  const readOnly = parseReadOnly(settings.get('readOnly') ?? 'off');
+  if (readOnly === null || readOnly.writer !== 0) return [];
+  // Two writable clusters would diverge, so the command isn't one to run as is.
+  const next =
+    'if that no longer applies, and no other cluster has taken over its clients, allow writes with `quorate config set readOnly off`';
+  return [
+    problem('read_only', `the cluster is read-only, so it rejects all writes: ${readOnly.reason}`, next),
+  ];
+}
+
 /** The same as in the alert `QuorateFollowerBehind`. */
 const FOLLOW_LAG_MS_MAX = 60_000;
 
@@ -143,32 +155,6 @@ export function findInFollowing({ cluster, settings, nodes }: Facts): Finding[] 
         'If it has to rescan a Redis that reports no changes, it stays this far behind until you promote the cluster',
     ),
   ];
-}
-
-/** Finds prefixes that have reached their rule's memory limit and are rejecting writes. */
-export function findFullPrefixes({ nodes }: Facts): Finding[] {
-  const reports = ruleReportsOf(nodes.map(({ status }) => status));
-  const full = new Map(
-    reports.filter(({ fullShards }) => fullShards > 0).map((rule) => [rule.pattern, rule]),
-  );
-  return [...full.values()].flatMap((rule) => {
-    const { pattern, maxMemoryBytes, maxDiskBytes } = rule;
-    const { usedBytes, diskBytes, fullShards, fullestShardRatio } = usageOf(rule, reports);
-    if (maxMemoryBytes === null) return [];
-    const limitBytes = maxMemoryBytes + (maxDiskBytes ?? 0);
-    const raisedBytes = limitBytes * Math.max(2, Math.floor(fullestShardRatio) + 1);
-    const raised =
-      maxDiskBytes === null
-        ? { ...rule, maxMemoryBytes: raisedBytes }
-        : { ...rule, maxDiskBytes: raisedBytes - maxMemoryBytes };
-    return problem(
-      'prefix_full',
-      `writes to ${pattern} are being rejected: the prefix is full in ${count(fullShards, 'shard')}, ` +
-        `and uses ${bytesText(usedBytes + diskBytes)} of ${bytesText(limitBytes)} in total`,
-      'the limit is divided among the shards. Delete keys with this prefix, or raise the limit',
-      `quorate rules set ${ruleArguments(raised)}`,
-    );
-  });
 }
 
 export function findIncompleteIndexes({ nodes }: Facts): Finding[] {
@@ -215,13 +201,17 @@ export function findLimitHits({ nodes }: Facts): Finding[] {
 
 function howToRaise(setting: string | null): string {
   if (setting === null) return 'no setting raises this limit, so change the client to stay below it';
-  const how = setting in RESTART_REASONS ? 'and restart the nodes' : 'with `quorate config set`';
+  const how =
+    setting in RESTART_REASONS ? 'and restart the nodes' : `with \`quorate config set ${setting} VALUE\``;
   return `change the client to stay below the limit, or raise ${setting} ${how}, unless it is at its maximum`;
 }
 
 /** A failover causes a shorter burst of errors, which needs no action. */
 const FAILING_MS_MIN = 3000;
 const ERRORS_NAMED_MAX = 3;
+/** Other checks find the causes of these errors in the cluster's state, so a short time without one is enough. */
+const STATE_ERROR = /^(OOM|MISCONF|READONLY|LOADING|CLUSTERDOWN) /;
+const STATE_ERROR_GAP_MS_MAX = 2000;
 
 type NodeFailure = CommandFailure & { readonly node: NodeId };
 
@@ -243,13 +233,18 @@ export function findFailingCommands({ nodes }: Facts, others: readonly Finding[]
   return periods.flatMap((period) => checkFailingPeriod(period, others)).slice(0, 1);
 }
 
-function checkFailingPeriod(failures: readonly NodeFailure[], others: readonly Finding[]): Finding[] {
+function spanOf(failures: readonly NodeFailure[]) {
   const agoMs = Math.min(...failures.map((failure) => failure.agoMs));
   const forMs = Math.max(...failures.map((failure) => failure.agoMs + failure.forMs)) - agoMs;
+  const total = failures.reduce((sum, failure) => sum + failure.count, 0);
+  return { agoMs, forMs, total, isSustained: total >= HITS_REPORTED_MIN && forMs >= FAILING_MS_MIN };
+}
+
+function checkFailingPeriod(failures: readonly NodeFailure[], others: readonly Finding[]): Finding[] {
+  const { agoMs, forMs, total, isSustained } = spanOf(failures);
+  if (!isSustained) return [];
   const totals = new Map<string, number>();
   for (const failure of failures) totals.set(failure.error, (totals.get(failure.error) ?? 0) + failure.count);
-  const total = [...totals.values()].reduce((sum, each) => sum + each, 0);
-  if (total < HITS_REPORTED_MIN || forMs < FAILING_MS_MIN) return [];
   const errors = [...totals]
     .sort((a, b) => b[1] - a[1])
     .slice(0, ERRORS_NAMED_MAX)
@@ -257,7 +252,11 @@ function checkFailingPeriod(failures: readonly NodeFailure[], others: readonly F
   const where = nodesText([...new Set(failures.map(({ node }) => node))].sort((a, b) => a - b));
   const what = `${count(total, 'command')} failed on ${where} within ${durationText(forMs)}`;
   const events = `quorate events --since ${Math.ceil((forMs + agoMs) / 60_000) + 1}m`;
-  if (agoMs > FAILURE_GAP_MS_MAX) {
+  const ongoing = failures.filter(
+    (failure) =>
+      failure.agoMs <= (STATE_ERROR.test(failure.error) ? STATE_ERROR_GAP_MS_MAX : FAILURE_GAP_MS_MAX),
+  );
+  if (!spanOf(ongoing).isSustained) {
     const ended = `${what}, the last one ${durationText(agoMs)} ago: ${errors.join(', ')}`;
     return [notice('commands_failing', ended, 'to see what happened', events)];
   }

@@ -4,12 +4,15 @@
  */
 import {
   count,
+  isSdkKey,
   decodeUtf8,
   describeLink,
   describePlaced,
   EMPTY_BYTES,
   encodeUtf8,
   must,
+  SLOT_COUNT,
+  slotCountOf,
   placeCommandOf,
   placeCommandsOf,
   placementProblem,
@@ -32,7 +35,6 @@ import {
   describeByteSize,
   describeDurationMs,
   describeRule,
-  patternProblem,
   rulesOf,
   type PrefixRule,
 } from '../../foundation/settings/index.js';
@@ -65,7 +67,10 @@ const ENOUGH_GAIN = 0.8;
  */
 const TTL_FACTOR = 4;
 const TTL_SAVING_MIN = 0.5;
-const EVICTED_KEYS_MIN = 100;
+/** Evictions are worth advice only if they cause this many misses, and `GAIN_MIN` of the prefix's reads. */
+const EVICTED_MISSES_MIN = 100;
+/** A prefix that evicts keys to stay within its limit uses at least this part of it. */
+const REACHED_RATIO = 3 / 4;
 /** Lock conflicts below this total or this rate aren't worth mentioning. */
 const CONFLICTS_MIN = 100;
 const CONFLICTS_PER_SECOND_MIN = 1;
@@ -171,7 +176,7 @@ function mostConflicting({ nodes, state }: Facts): Advice[] {
   const conflictsMin = Math.max(CONFLICTS_MIN, (CONFLICTS_PER_SECOND_MIN * windowMs) / 1000);
   if (most === undefined || most.conflicts < conflictsMin || most.conflicts <= total / 2) return [];
   const prefix = encodeUtf8(most.prefix);
-  const isPlaceable = placementProblem({ prefix: most.prefix }) === null;
+  const isPlaceable = placementProblem({ prefix: most.prefix }) === null && isApplicationPrefix(prefix);
   if (!isPlaceable || placementsOf(state).list.some((placed) => placed.prefix === most.prefix)) return [];
   const what =
     `in the last ${timeText(windowMs)}, about ${most.conflicts} commands found these keys locked by a cross-shard transaction, ` +
@@ -208,15 +213,22 @@ function fillingSlots({ limits }: Facts): Advice[] {
   return limits.flatMap(adviseOn).slice(0, SHARDS_NAMED_MAX);
 }
 
-function fillingDisks({ limits }: Facts): Advice[] {
-  return limits.flatMap(({ kind, node, used, max, growthPerHour, secondsLeft = 0 }) => {
-    if (kind !== 'disk' || secondsLeft === 0 || secondsLeft >= DISK_HORIZON_SECONDS) return [];
+function fillingDisks({ limits, state }: Facts): Advice[] {
+  const filling = new Set(limits.filter(isDiskFilling).map(({ node }) => node));
+  // If the other disks are filling too, the moved replicas would only fill them sooner.
+  const others = state.nodes.filter(({ id, state }) => state === 'up' && !filling.has(id));
+  const canDrain = others.length >= wantedReplicas(state);
+  return limits.filter(isDiskFilling).map(({ node, used, max, growthPerHour, secondsLeft = 0 }) => {
     const what =
       `its disk will be full in about ${timeText(1000 * secondsLeft)}, and it will then reject writes: ` +
       `${sizeText(max - used)} left, filling at ${sizeText(growthPerHour)} per hour`;
-    const next = 'free up or add disk space, or move its replicas to other nodes';
-    return about('disk_filling', `node ${node}`, what, next, [`quorate node drain ${node}`]);
+    const next = `free up or add disk space, or ${canDrain ? 'move its replicas to other nodes' : 'add nodes with --join'}`;
+    return about('disk_filling', `node ${node}`, what, next, canDrain ? [`quorate node drain ${node}`] : []);
   });
+}
+
+function isDiskFilling({ kind, secondsLeft = 0 }: LimitUsage): boolean {
+  return kind === 'disk' && secondsLeft > 0 && secondsLeft < DISK_HORIZON_SECONDS;
 }
 
 function moreMemory(facts: Facts): Advice[] {
@@ -350,11 +362,16 @@ function lengthenTtl(row: PrefixCounts, facts: Facts): [next: string, commands: 
   const ttlMs = ttlMsOf(row);
   const rule = rulesFor(row, facts).find((each) => each.ttlMs !== null && each.ttlMs <= 1.1 * ttlMs);
   const condition = 'if older values are acceptable';
-  if (rule !== undefined && rule.ttlMs !== null)
-    return [
-      `${condition}, raise the TTL in the prefix's rule`,
-      [ruleCommand({ ...rule, ttlMs: TTL_FACTOR * rule.ttlMs })],
-    ];
+  if (rule !== undefined && rule.ttlMs !== null) {
+    const command = ruleCommand({ ...rule, ttlMs: TTL_FACTOR * rule.ttlMs });
+    const cost = `${condition}, and there is memory for up to ${TTL_FACTOR} times the keys`;
+    return rule.pattern.length < patternOf(row.prefix).length
+      ? [
+          `the rule for ${rule.pattern} sets this TTL for other keys too; ${cost} of all of them, raise it with \`${command}\``,
+          [],
+        ]
+      : [`${cost}, raise the TTL in the prefix's rule`, [command]];
+  }
   const seconds = Math.ceil((TTL_FACTOR * ttlMs) / 1000);
   return [`the application sets this TTL; ${condition}, have it write \`SET key value EX ${seconds}\``, []];
 }
@@ -362,7 +379,10 @@ function lengthenTtl(row: PrefixCounts, facts: Facts): [next: string, commands: 
 function mostEvicted(facts: Facts): Advice[] {
   const { prefixes, windowMs } = facts;
   const allBytes = sum(prefixes, (row) => row.evictedBytes);
-  const evicted = prefixes.filter(({ evictedKeys }) => evictedKeys >= EVICTED_KEYS_MIN);
+  const evicted = prefixes.filter(
+    ({ evictedKeys, evictedMisses, reads }) =>
+      evictedKeys > 0 && evictedMisses >= Math.max(EVICTED_MISSES_MIN, GAIN_MIN * reads),
+  );
   return mostBy(evicted, (row) => row.evictedBytes).map((row) => {
     const { evictedKeys, evictedBytes, evictedMisses } = row;
     const what =
@@ -372,25 +392,14 @@ function mostEvicted(facts: Facts): Advice[] {
   });
 }
 
+/** Never advises exempting the keys from eviction. They didn't fit, so they would fill the memory, and all writes would fail. */
 function keepFromEviction(row: PrefixCounts, facts: Facts): [next: string, commands: string[]] {
   const limiting = evictingRuleOf(row, facts);
   if (limiting !== undefined) {
     const raised = { ...limiting, maxMemoryBytes: 2 * (limiting.maxMemoryBytes ?? 0) };
     return ["to keep more of these keys, raise their rule's memory limit", [ruleCommand(raised)]];
   }
-  const pattern = patternOf(row.prefix);
-  if (row.prefix.length === 0 || patternProblem(pattern) !== null) return raiseMemory(facts, 2);
-  const rule = facts.rules.find((each) => each.pattern === pattern) ?? {
-    pattern,
-    ttlMs: null,
-    maxMemoryBytes: null,
-    maxDiskBytes: null,
-    redeliver: false,
-    ordered: false,
-  };
-  const next =
-    'if these keys matter more than others, exempt them from eviction; writes will be rejected if they fill the memory';
-  return [next, [ruleCommand({ ...rule, evict: 'never' })]];
+  return raiseMemory(facts, 2);
 }
 
 /** The rules that apply to some or all of the prefix's keys. */
@@ -401,9 +410,14 @@ function rulesFor({ prefix }: PrefixCounts, { rules }: Facts): PrefixRule[] {
   );
 }
 
+/** The rule whose limit may be why the prefix's keys are evicted. Some shard must be large enough to have reached its share. */
 function evictingRuleOf(row: PrefixCounts, facts: Facts): PrefixRule | undefined {
+  const shards = facts.nodes.flatMap((node) => node.shards);
+  const mayBeReached = (limitBytes: number): boolean =>
+    shards.some((shard) => shard.bytes >= (REACHED_RATIO * limitBytes * slotCountOf(shard)) / SLOT_COUNT);
   return rulesFor(row, facts).find(
-    ({ maxMemoryBytes, evict }) => maxMemoryBytes !== null && evict !== null && evict !== 'never',
+    ({ maxMemoryBytes, evict }) =>
+      maxMemoryBytes !== null && evict !== null && evict !== 'never' && mayBeReached(maxMemoryBytes),
   );
 }
 
@@ -426,8 +440,16 @@ function aboutPrefix(
   return { ...about(kind, subject, what, next, commands), prefix };
 }
 
+/** The SDK chooses the TTLs, eviction and slots of its own keys, such as tags and leases, so they get no advice. */
+function isApplicationPrefix(prefix: Uint8Array): boolean {
+  return !isSdkKey(prefix, 0, prefix.length);
+}
+
 function mostBy(rows: readonly PrefixCounts[], amountOf: (row: PrefixCounts) => number): PrefixCounts[] {
-  return [...rows].sort((a, b) => amountOf(b) - amountOf(a)).slice(0, PREFIXES_NAMED_MAX);
+  return rows
+    .filter(({ prefix }) => isApplicationPrefix(prefix))
+    .sort((a, b) => amountOf(b) - amountOf(a))
+    .slice(0, PREFIXES_NAMED_MAX);
 }
 
 function sum(rows: readonly PrefixCounts[], amountOf: (row: PrefixCounts) => number): number {

@@ -2,6 +2,8 @@
 import type { Dispatcher } from '../gateway/index.js';
 import type { CallHandlers, MemberContext, NodeService } from '../../cluster/membership/index.js';
 import { DebugService } from './debug-service.js';
+import { FullPrefixes } from './full-prefixes.js';
+import { FullShards, type FullShardsDeps } from './full-shards.js';
 import { LoadHistory, LogStatistics } from './load-history.js';
 import { Monitor, type MonitorDeps } from './monitor.js';
 import { RecentCounter } from './recent-counts.js';
@@ -9,7 +11,8 @@ import { RecentCounter } from './recent-counts.js';
 export type MonitoringDeps = Pick<
   MonitorDeps,
   'events' | 'dispatcher' | 'resp' | 'access' | 'limits' | 'memory' | 'writeRejection'
-> & { readonly dispatcher: Pick<Dispatcher, 'hangs'> };
+> &
+  Pick<FullShardsDeps, 'memory'> & { readonly dispatcher: Pick<Dispatcher, 'hangs'> };
 
 export type MonitoringParts = ReturnType<typeof createMonitoring>;
 
@@ -43,20 +46,31 @@ export function createMonitoring(context: MemberContext, deps: MonitoringDeps) {
       const replica = host.replica(shard);
       const kept = replica?.feed.kept;
       const isCold = replica?.machine.memory?.isCold(key) ?? false;
-      reply(null, { deletions, keptChanges: kept?.count ?? 0, hasAllChanges: kept?.isAll ?? false, isCold });
+      reply(null, {
+        deletions,
+        keptChanges: kept?.count ?? 0,
+        hasAllChanges: kept?.isAll ?? false,
+        isCold,
+        evictedSecondsAgo: monitor.evictedKeys.secondsAgo(key),
+      });
     },
   } satisfies Partial<CallHandlers>;
   const logStatistics = new LogStatistics({ logger, metrics, samples: () => loadHistory.samples });
   const recent = new RecentCounter(metrics);
-  const services: NodeService[] = [loadHistory, logStatistics, recent, monitor];
-  /** The recent past, for the node's status. */
-  const activity = () => {
+  const fullShards = new FullShards({ ...context, memory: deps.memory });
+  const fullPrefixes = new FullPrefixes(context);
+  const services: NodeService[] = [loadHistory, logStatistics, recent, fullShards, fullPrefixes, monitor];
+  /** The recent past and the limits that have been reached, for the node's status. */
+  const activity = (connectionsMax: number) => {
     const nowMs = clock.monoMs();
     return {
       recent: recent.read(nowMs),
+      fullShards: fullShards.find(),
+      isRejectingConnections:
+        recent.isRejectingConnections(nowMs) || deps.resp.connectionCount >= connectionsMax,
       hang: deps.dispatcher.hangs.report(nowMs) ?? undefined,
       pause: deps.resp.pause.report(nowMs) ?? undefined,
     };
   };
-  return { handlers, services, monitor, activity };
+  return { handlers, services, monitor, activity, fullPrefixes };
 }

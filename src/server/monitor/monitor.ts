@@ -24,6 +24,7 @@ import {
   type NodeEventsDeps,
 } from './event-sources.js';
 import { handleEvents, EventSender, type EventReaderDeps, type EventSenderDeps } from './event-log.js';
+import { EvictedKeys } from './evicted-keys.js';
 import { LimitMeter, type LimitMeterDeps } from './limit-meter.js';
 import { assignShards, joinPrefixes, PrefixMeter, type PrefixMeterDeps } from './prefix-stats.js';
 import { linksOf, neededSlotsOf, ShardMeter, type ShardUsageDeps } from './shard-usage.js';
@@ -64,6 +65,7 @@ export class Monitor implements NodeService {
   readonly sender: EventSender;
   readonly figures: NodeStats;
   readonly shards: ShardMeter;
+  readonly evictedKeys: EvictedKeys;
   private readonly nodeEvents: NodeEvents;
   private readonly sampling: KeySampling;
   private readonly bigKeys: BigKeys;
@@ -79,10 +81,11 @@ export class Monitor implements NodeService {
     const transactions = (this.transactionWatch = new TransactionWatch(deps));
     this.figures = new NodeStats({ ...deps, sampling, bigKeys, limitMeter, shards, transactions });
     this.prefixMeter = new PrefixMeter(deps, sampling);
+    this.evictedKeys = new EvictedKeys(deps, sampling.sampler);
     this.nodeEvents = new NodeEvents(deps);
     this.sender = new EventSender(deps);
     const watchers = [this.nodeEvents, new MemberEvents(deps), new AlertEvents(deps)];
-    this.polled = [sampling, shards, limitMeter, transactions, ...watchers, this.sender];
+    this.polled = [sampling, this.evictedKeys, shards, limitMeter, transactions, ...watchers, this.sender];
     deps.access.control.onLoginRejected = (user, { protocol, address }) => {
       const who = user === '' ? 'an unknown user' : `user ${user}`;
       deps.events.record('login_rejected', `a login by ${who} from ${address} (${protocol}) was rejected`);

@@ -11,6 +11,8 @@ import type { NodeService } from '../../cluster/membership/index.js';
 const STEP_MS = 5000;
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
+/** Clients that are rejected try again sooner than this. */
+const RECONNECT_MS = 5000;
 
 /** How much a total has risen within a window, which is accurate to `STEP_MS`. */
 class Increase {
@@ -37,6 +39,8 @@ class Increase {
 export class RecentCounter implements NodeService {
   private readonly increases: Readonly<Record<keyof RecentCounts, Increase>>;
   private dueMs: MonoMs = -Infinity;
+  private readonly readRejected: () => number;
+  private rejected = { total: 0, atMs: -Infinity };
 
   constructor(metrics: MetricsRegistry) {
     const sum = (name: string, ...reasons: string[]): (() => number) => {
@@ -48,15 +52,13 @@ export class RecentCounter implements NodeService {
       if (!(cell instanceof Histogram)) return 0;
       return cell.counts.reduce((all, n, at) => all + ((cell.bounds[at] ?? Infinity) > seconds ? n : 0), 0);
     };
+    this.readRejected = sum('connections_rejected_total', 'limit', 'open_files', 'memory');
     this.increases = {
       evictedKeys: new Increase(MINUTE_MS, sum('cache_evicted_total')),
       logWrites: new Increase(MINUTE_MS, logWritesAbove(0)),
       slowLogWrites: new Increase(MINUTE_MS, logWritesAbove(SLOW_LOG_WRITE_MS / 1000)),
       failedCheckpoints: new Increase(MINUTE_MS, sum('snapshots_failed_total', 'write', 'load')),
-      rejectedConnections: new Increase(
-        MINUTE_MS,
-        sum('connections_rejected_total', 'limit', 'open_files', 'memory'),
-      ),
+      rejectedConnections: new Increase(MINUTE_MS, this.readRejected),
       cpuPeriods: new Increase(MINUTE_MS, sum('cpu_periods_total')),
       throttledCpuPeriods: new Increase(MINUTE_MS, sum('cpu_throttled_periods_total')),
       corruptRecords: new Increase(HOUR_MS, sum('log_corrupt_records_total')),
@@ -67,6 +69,13 @@ export class RecentCounter implements NodeService {
 
   poll(nowMs: MonoMs): void {
     if (nowMs >= this.dueMs) this.read(nowMs);
+    this.isRejectingConnections(nowMs);
+  }
+
+  isRejectingConnections(nowMs: MonoMs): boolean {
+    const total = this.readRejected();
+    if (total !== this.rejected.total) this.rejected = { total, atMs: nowMs };
+    return nowMs - this.rejected.atMs < RECONNECT_MS;
   }
 
   read(nowMs: MonoMs): RecentCounts {

@@ -2,7 +2,7 @@
 import { META_GROUP, type NodeId } from '../../foundation/base/index.js';
 import type { Replica } from '../../replication/group/index.js';
 import type { ControlMethods } from '../../foundation/ports/index.js';
-import type { NodeSettings } from '../../foundation/settings/index.js';
+import type { NodeSettings, RuleReport } from '../../foundation/settings/index.js';
 import type { NodeStatus, ReplicaStatus } from '../../cluster/membership/index.js';
 import type { ClusterNode } from './cluster-node.js';
 
@@ -100,7 +100,7 @@ function factsForDoctor({ options, view, host, monitoring, limitHits }: ClusterN
   return {
     electionTimeoutMs: settings.raft.tickMs * settings.raft.electionTicks,
     diskFailures: store.diskFailures.recent(ports.clock.wallMs()).length,
-    ...monitoring.activity(),
+    ...monitoring.activity(settings.limits.connectionsMax),
     failures: limitHits.failures.recent(),
     links: host.links.report().filter(({ node }) => members.includes(node)),
     unreachable: members.filter((id) => !view.reachability.canReach(nodeId, id)),
@@ -126,7 +126,7 @@ function statusJson(clusterNode: ClusterNode | null, status: NodeStatus): string
     storage: clusterNode?.options.settings.storage,
     encryption: clusterNode?.keyChange.status(),
     access: clusterNode?.options.access.status(),
-    rules: clusterNode?.replicas.rules.reports() ?? [],
+    rules: clusterNode === null ? [] : ruleReportsOf(clusterNode),
     limitHits: clusterNode?.limitHits.recent() ?? [],
     mapVersion: state?.mapVersion ?? 0,
     coordinator: clusterNode === null ? 0 : coordinatorOf(clusterNode),
@@ -142,6 +142,12 @@ function statusJson(clusterNode: ClusterNode | null, status: NodeStatus): string
       replicas: shard.replicas,
     })),
   });
+}
+
+/** The alerts' metric counts the shards that have rejected a write lately. A status counts those that are full now. */
+function ruleReportsOf({ replicas, monitoring }: ClusterNode): RuleReport[] {
+  const full = monitoring.fullPrefixes.count();
+  return replicas.rules.reports().map((report) => ({ ...report, fullShards: full.get(report.pattern) ?? 0 }));
 }
 
 /** The last known leader of the meta group, or 0 if that is this node and it has stepped down. */

@@ -25,6 +25,7 @@ import {
   type WallMs,
 } from '../../foundation/base/index.js';
 import { chargeOfItem, type Item, type StoredItem } from '../store/index.js';
+import { EvictionHistory } from './eviction-history.js';
 import { EventKind } from './feed/feed-events.js';
 
 export interface TimeStep<T> {
@@ -105,6 +106,7 @@ export interface KeyLookup {
 
 /** The shard in which an item is about to change. */
 interface ChangingState {
+  readonly database: number;
   readonly timestampMs: number;
   /** True on the replica that proposed the change. */
   readonly hasCaller: boolean;
@@ -114,6 +116,7 @@ export class KeySampler {
   readonly hotKeys = new HotKeys();
   readonly slotLoad = new SlotLoad();
   readonly prefixes = new PrefixUsage();
+  readonly evictions = new EvictionHistory();
   /** Called for the reads that count toward the hit rate. `key` is only valid during the call. */
   onReads: ((key: Uint8Array, hits: number, misses: number) => void) | null = null;
   /** The keys that clients have served from their near caches. No command looks them up. */
@@ -161,6 +164,7 @@ export class KeySampler {
     this.hotKeys.clear();
     this.nearHits.clear();
     this.slotLoad.clear();
+    this.evictions.clear();
     this.restartPrefixes();
   }
 
@@ -200,6 +204,10 @@ export class KeySampler {
 
   /** Called on every replica before an item changes. */
   onChange(kind: EventKind, item: Item, state: ChangingState): void {
+    if (state.database === 0) {
+      if (kind === EventKind.evicted) this.evictions.add(item, state.timestampMs);
+      else this.evictions.forget(item.hash);
+    }
     if ((item.hash & this.followedMask) === 0) this.follow(kind, item, state);
   }
 

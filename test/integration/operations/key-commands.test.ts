@@ -283,6 +283,16 @@ describe('explain', () => {
     for await (const event of watch) {
       if (event.type !== 'evicted') continue;
       expect((await explained(event.key)).gone).toMatchObject({ cause: 'evicted', version: event.version });
+      expect(await out(`explain ${event.key}`)).toMatch(
+        /^state +absent: evicted to free memory \d+ s ago, at version/m,
+      );
+      // These writes push the eviction out of the change feed.
+      await cache.setMany(Array.from({ length: EVENTS_MAX + 1 }, (_, i) => [`{${event.key}}${i}`, '']));
+      expect((await explained(event.key)).gone).toMatchObject({
+        cause: 'evicted',
+        version: null,
+        ageMs: expect.any(Number) as number,
+      });
       break;
     }
   });

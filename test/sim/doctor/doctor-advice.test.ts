@@ -58,6 +58,7 @@ test.each(ADVICE_CASES)(
     expect(isDoubled ? surplus : -surplus).toBeLessThanOrEqual(1);
     const evicted = await world.find('prefix_evicted');
     expect(evicted.what).toMatch(/^user:\*: about \d+ keys .* 100 % of all/);
+    expect(evicted.commands).toEqual([expect.stringMatching(/^quorate config set memory\.maxItems 4000 /)]);
 
     await world.follow(finding);
     world.run(40_000);
@@ -71,16 +72,6 @@ test.each(ADVICE_CASES)(
       useCache(world, 'user:', keyCount, 60);
     }
     await world.untilGone('more_memory', 'prefix_evicted');
-
-    await world.follow(evicted);
-    world.set('memory.maxItems', '1000');
-    world.until('the shards have their new limits', 40_000, () => {
-      const itemsMax =
-        world.checkers.truth.state?.shares.reduce((sum, share) => sum + share.itemsMax, 0) ?? 0;
-      return itemsMax > 0 && itemsMax <= 1000 ? null : `${itemsMax} items`;
-    });
-    world.run(3_000);
-    expect(world.ask(['DBSIZE']).join()).toMatch(/3\d\d\d/);
   },
 );
 
@@ -109,6 +100,38 @@ test('finding ttl_short, prefix_misses: a longer TTL halves the misses', async (
   expect(100 - useCache(world, 'page:', 500, 60, 250)).toBeLessThan((100 - before) / 2);
 });
 
+test("finding prefix_evicted: a rule's limit is raised only if it is what evicts the keys", async () => {
+  const world = await DoctorWorld.settled(2, 4);
+  await world.json('rules set user:* --max-memory 1gb --evict lru --yes');
+  world.set('memory.maxItems', '500');
+  world.run(10_000);
+  useCache(world, 'user:', 900, 25);
+  const finding = await world.find('prefix_evicted');
+  expect(finding.commands).toEqual([expect.stringContaining('config set memory.maxItems 1000')]);
+  await world.follow(finding);
+  await world.json('rules set user:* --max-memory 16kb --evict lru --yes');
+  world.run(10_000);
+  const before = useCache(world, 'user:', 900, 25);
+  const ofRule = await world.find('prefix_evicted');
+  expect(ofRule.commands).toEqual([expect.stringContaining("'user:*' --max-memory 32kb --evict lru")]);
+  await world.follow(ofRule);
+  useCache(world, 'user:', 900, 15);
+  expect(useCache(world, 'user:', 900, 5)).toBeGreaterThan(before + 25);
+});
+
+test("the SDK's own keys get no advice, and no command changes the TTL of other prefixes", async () => {
+  const world = await DoctorWorld.settled(2, 2);
+  await world.json('rules set * --ttl 2s --yes');
+  world.run(2_000);
+  useCache(world, 'quorate:lease:', 500, 40, 250);
+  expect(await world.examine()).toEqual([]);
+  useCache(world, 'page:', 500, 40, 250);
+  expect(await world.find('ttl_short')).toMatchObject({
+    next: expect.stringContaining('the rule for * sets this TTL for other keys too'),
+    commands: [],
+  });
+});
+
 test('finding disk_filling: the remaining time is predicted, and the node is drained', async () => {
   const world = await DoctorWorld.settled(1, 3, { nodes: 4 });
   const { disk, nodeId, settings } = world.three[0];
@@ -122,4 +145,18 @@ test('finding disk_filling: the remaining time is predicted, and the node is dra
   expect(finding.what).toMatch(new RegExp(`^node ${nodeId}: its disk will be full in about (9|10|11)h`));
   await world.follow(finding);
   await world.find('node_drained');
+});
+
+test('a filling disk is not drained if no other node can take its replicas', async () => {
+  const world = await DoctorWorld.settled(1, 3);
+  const { disk } = world.three[0];
+  const bytesPerMinute = Math.floor(disk.freeBytes / 600);
+  for (let minute = 0; minute < 17; minute++) {
+    disk.freeBytes -= bytesPerMinute;
+    world.run(60_000);
+  }
+  expect(await world.find('disk_filling')).toMatchObject({
+    next: expect.stringContaining('add nodes'),
+    commands: [],
+  });
 });

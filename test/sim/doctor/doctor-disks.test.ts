@@ -46,6 +46,7 @@ test('finding log_corrupt: the replicas are replaced automatically, and the disk
   world.cluster.start(second);
   const finding = await world.find('log_corrupt');
   expect(finding.next).toMatch(/^its replicas are replaced automatically\. If it happens again/);
+  expect(finding).toMatchObject({ severity: 'notice', commands: [] });
   await world.untilGone('replicas_suspect');
   // The finding is reported for an hour, or until the node restarts.
   world.restart(second);

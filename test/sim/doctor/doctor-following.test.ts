@@ -68,7 +68,10 @@ test.each(['promote --force', 'config reset readOnly.history'])(
       for (const machine of cluster.machines) cluster.start(machine);
       await follower.ended;
       expect(await findingsOf(world)).toMatchObject([
-        { kind: 'follower_stopped', next: expect.stringContaining(`\`quorate ${choice}\``) as string },
+        {
+          kind: 'follower_stopped',
+          next: expect.stringContaining(`\`quorate ${choice} --endpoint `) as string,
+        },
       ]);
       await world.run(`${choice} --yes`);
       if (choice.startsWith('config')) await follow(world, choice.replaceAll(' ', '-'));

@@ -23,7 +23,7 @@ test('finding limit_hit: it names the script and the setting, and goes away once
   expect(counts).toEqual(['quorate_limit_hits_total{limit="work_steps"} 3']);
   const { what, next } = await world.find('limit_hit');
   expect(what).toBe(`script ${digest} has recently failed 3 times because of the limit work_steps`);
-  expect(next).toContain('raise work.stepsMax with `quorate config set`');
+  expect(next).toContain('raise work.stepsMax with `quorate config set work.stepsMax VALUE --endpoint ');
 
   await world.json('config set work.stepsMax 10000000');
   world.run(1_000);
@@ -41,6 +41,8 @@ test('finding limit_hit: it tells a node setting from a fixed limit', async () =
   const findings = (await world.examine())?.filter(({ kind }) => kind === 'limit_hit');
   expect(findings?.map(({ what, next }) => `${what}: ${next}`)).toEqual([
     expect.stringMatching(/^command keys .* 4 times .* pattern_bytes: no setting raises/),
-    expect.stringMatching(/^command set .* 3 times .* raise limits.valueBytesMax with `quorate config set`/),
+    expect.stringMatching(
+      /^command set .* 3 times .* raise limits.valueBytesMax with `quorate config set limits.valueBytesMax VALUE /,
+    ),
   ]);
 });

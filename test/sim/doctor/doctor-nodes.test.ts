@@ -120,9 +120,9 @@ test('finding node_flapping: once the node is healthy, the command gives it repl
 
 test('finding node_drained: the node is returned to service or removed', async () => {
   const world = await DoctorWorld.settled(2, 7, { nodes: 4 });
-  await world.follow({ ...(await drained(world)), commands: (await drained(world)).commands.slice(0, 1) });
+  await world.follow(await drained(world));
   await world.untilGone();
-  await world.follow({ ...(await drained(world)), commands: (await drained(world)).commands.slice(1) });
+  await world.followChoice(await drained(world));
   await world.untilGone();
   expect(world.look()?.nodes.find(({ id }) => id === 4)?.state).toBe('removed');
 });

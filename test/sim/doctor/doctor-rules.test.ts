@@ -27,7 +27,7 @@ test('finding prefix_full: existing keys count, and the command raises the limit
   const finding = await world.find('prefix_full');
   expect(finding.commands[0]).toContain("quorate rules set 'big:*' --max-memory 200kb --evict never");
   expect((await rules(world, 'list')).out).toMatch(
-    /big:\* +- +never +50.0 KiB +156.3 KiB +5000 +3\d\d % +full in 1 shard/,
+    /big:\* +- +never +50.0 KiB +156.3 KiB +5000 +3\d\d % +full in 2 shards/,
   );
   await world.follow(finding);
   world.run(1_000);

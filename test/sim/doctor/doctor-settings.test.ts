@@ -1,95 +1,11 @@
 /**
- * `quorate doctor` findings about settings, versions and memory. Each test causes the problem and then follows the
+ * `quorate doctor` findings about settings and versions. Each test causes the problem and then follows the
  * advice.
  */
 import { expect, test } from 'vitest';
 import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
 import { createNode } from '../../../src/server/node/index.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
-
-/** Writes `keys` keys, and returns how many were rejected. */
-function fill(world: DoctorWorld, keys: number): number {
-  const replies = world.ask(...Array.from({ length: keys }, (_, i) => ['SET', `key:${i}`, 'value']));
-  return replies.filter((reply) => reply.includes('OOM')).length;
-}
-
-test('finding memory_full: writes are rejected until the command raises the limit', async () => {
-  const world = await DoctorWorld.settled(2, 1);
-  world.set('eviction.policy', 'none');
-  world.set('memory.maxItems', '40');
-  world.run(40_000);
-  expect(fill(world, 200)).toBeGreaterThan(50);
-  const finding = await world.find('memory_full');
-  expect(finding).toMatchObject({
-    severity: 'problem',
-    what: expect.stringContaining('is rejecting writes') as string,
-  });
-  expect(finding.commands).toEqual([expect.stringMatching(/^quorate config reset memory\.maxItems /)]);
-  await world.follow(finding);
-  world.run(40_000);
-  expect(fill(world, 200)).toBe(0);
-  await world.untilGone('memory_full');
-});
-
-test('finding memory_full: at the per-node limits, keys are evicted only if the operator opts in', async () => {
-  const world = await DoctorWorld.settled(2, 2);
-  for (const machine of world.three) world.restart(machine, { memory: { max: 0, maxItems: 40 } });
-  world.set('eviction.policy', 'none');
-  world.run(40_000);
-  expect(fill(world, 200)).toBeGreaterThan(50);
-  const finding = await world.find('memory_full');
-  expect(finding.next).toMatch(
-    /^restart the nodes with a higher --memory-max.*\. If it is acceptable to evict keys, you can turn on eviction instead$/,
-  );
-  await world.follow(finding);
-  world.run(5_000);
-  expect(fill(world, 200)).toBe(0);
-});
-
-test('finding keys_evicted: an operator who needs every key can reject writes instead', async () => {
-  const world = await DoctorWorld.settled(2, 3);
-  world.set('eviction.policy', 'lru');
-  world.set('memory.maxItems', '40');
-  world.run(40_000);
-  expect(fill(world, 200)).toBe(0);
-  const finding = await world.find('keys_evicted');
-  expect(finding).toMatchObject({
-    severity: 'notice',
-    what: expect.stringMatching(/\d+ keys evicted/) as string,
-  });
-  await world.follow(finding);
-  expect(fill(world, 200)).toBeGreaterThan(50);
-});
-
-test('finding memory_full: eviction is not advised if it is on, and the keys are protected', async () => {
-  const world = await DoctorWorld.settled(2, 2);
-  for (const machine of world.three) world.restart(machine, { memory: { max: 0, maxItems: 40 } });
-  world.set('eviction.policy', 'lru');
-  await world.json('rules set key:* --evict never');
-  world.run(40_000);
-  expect(fill(world, 200)).toBeGreaterThan(50);
-  const finding = await world.find('memory_full');
-  expect(finding.next).toContain('protect the remaining keys');
-  expect(finding.commands.join()).not.toContain('config set');
-  await world.follow(finding);
-  for (const machine of world.three) world.restart(machine, { memory: { max: 0, maxItems: 1_000 } });
-  world.run(40_000);
-  expect(fill(world, 200)).toBe(0);
-});
-
-test('finding keys_evicted: if only a rule evicts keys, the advice is to change the rule', async () => {
-  const world = await DoctorWorld.settled(2, 3);
-  await world.json('rules set key:* --evict lru --yes');
-  world.set('memory.maxItems', '40');
-  world.run(40_000);
-  expect(fill(world, 200)).toBe(0);
-  const finding = await world.find('keys_evicted');
-  expect(finding.next).toMatch(/without --evict$/);
-  await world.follow(finding);
-  await world.json('rules set key:* --max-memory 1gb');
-  world.run(5_000);
-  expect(fill(world, 200)).toBeGreaterThan(50);
-});
 
 test('finding repair_off: repairs are switched on again', async () => {
   const world = await DoctorWorld.settled(2, 5);

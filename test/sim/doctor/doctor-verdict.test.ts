@@ -138,16 +138,19 @@ test('finding disk_full: with all disks below their reserve, the advice lets the
   await expectVerdict(world, 'healthy', 0);
 });
 
-test('writes that a read-only cluster keeps rejecting fail the verdict', async () => {
+test('finding read_only: the cluster needs attention, and fails once it keeps rejecting writes', async () => {
   const world = await DoctorWorld.settled(2, 1);
   world.set('readOnly', 'on');
   world.run(1_000);
-  expect((await world.quorate('status')).out).toMatch(/^The cluster is read-only, and has no problems/);
+  await expectVerdict(world, 'degraded', 1);
   for (let i = 0; i < 5; i++) {
     expect(world.ask(['SET', 'key', 'value']).join()).toContain('READONLY');
     world.run(1_000);
   }
   await expectVerdict(world, 'failing', 1);
+  await world.followChoice(await world.find('read_only'));
+  world.run(3_000);
+  await expectVerdict(world, 'healthy', 0);
 });
 
 test('a node that rejects connections at its limit fails the verdict', async () => {
@@ -158,6 +161,11 @@ test('a node that rejects connections at its limit fails the verdict', async () 
   expect(connect(world).take(1)).toEqual(['ERR max number of clients reached']);
   await expectVerdict(world, 'failing', 1);
   expectProbesPass(world);
+  world.run(30_000);
+  await expectVerdict(world, 'failing', 1);
+  world.set('limits.connectionsMax', '100');
+  world.run(1_000);
+  await expectVerdict(world, 'healthy', 0);
 });
 
 test.for([1, 2, 3, 4, 5])(

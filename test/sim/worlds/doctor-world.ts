@@ -131,12 +131,17 @@ export class DoctorWorld extends PlainWorld {
   }
 
   /** Runs a finding's commands verbatim. */
-  async follow({ commands }: Finding): Promise<void> {
+  async follow({ commands }: Pick<Finding, 'commands'>): Promise<void> {
     if (commands.length === 0) throw new Error('there is nothing to type');
     for (const command of commands) {
       const { code, err } = await this.type(`${command} --yes`);
       if (code !== 0) throw new Error(`${command} ended with ${code}: ${err}`);
     }
+  }
+
+  /** Runs the commands that a finding's text leaves to the operator's judgment. */
+  followChoice({ next }: Finding): Promise<void> {
+    return this.follow({ commands: next.match(/(?<=`)quorate [^`]+(?=`)/g) ?? [] });
   }
 
   private async askUntil<T>(

@@ -179,7 +179,7 @@ describe('the cluster', () => {
     expect(found(makeFacts('', { cluster, settings }))).toEqual([
       'problem: node 4 is waiting to be admitted | quorate node add 4',
       'problem: plan 7 (drain) is paused and waiting for an administrator | quorate plan resume 7',
-      'notice: node 3 is drained | quorate node undrain 3 | quorate node remove 3',
+      'notice: node 3 is drained | quorate node undrain 3',
       'notice: the cluster is at version 3, but some nodes support version 4 | quorate upgrade status',
       'notice: each shard should have 3 replicas, but the cluster has only 2 nodes',
       'notice: automatic repair is off, so the replicas of a node that stays down are not rebuilt elsewhere | quorate config reset repair.afterMs',

@@ -2001,15 +2001,18 @@ export interface TraceKeyResponse {
   readonly hasAllChanges: boolean;
   /** Whether the local replica has the key in its cold tier. */
   readonly isCold: boolean;
+  /** How long ago the key was evicted, if the node remembers that, and the key hasn't been written since. */
+  readonly evictedSecondsAgo?: number | undefined;
 }
 export const TRACE_KEY_RESPONSE: pb.JsonMessageType<TraceKeyResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): TraceKeyResponse => ({ deletions: [], keptChanges: 0, hasAllChanges: false, isCold: false }),
+  create: (): TraceKeyResponse => ({ deletions: [], keptChanges: 0, hasAllChanges: false, isCold: false, evictedSecondsAgo: undefined }),
   readField(m: pb.Draft<TraceKeyResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.deletions = pb.append(m.deletions, pb.readMessage(r, tag, DELETION_REQUEST)); return;
       case 2: m.keptChanges = r.expect(tag, 0).uint64(); return;
       case 3: m.hasAllChanges = r.expect(tag, 0).bool(); return;
       case 4: m.isCold = r.expect(tag, 0).bool(); return;
+      case 5: m.evictedSecondsAgo = r.expect(tag, 0).uint32(); return;
       default: r.skip(tag);
     }
   },
@@ -2018,8 +2021,9 @@ export const TRACE_KEY_RESPONSE: pb.JsonMessageType<TraceKeyResponse> = /* @__PU
     pb.writeUint64(w, 2, pb.clamp64(m.keptChanges));
     pb.writeBool(w, 3, m.hasAllChanges);
     pb.writeBool(w, 4, m.isCold);
+    pb.writeOptionalUint32(w, 5, m.evictedSecondsAgo);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { deletions: pb.listSchema(DELETION_REQUEST.schema(use)), keptChanges: pb.SCALAR_SCHEMAS.uint64, hasAllChanges: pb.SCALAR_SCHEMAS.bool, isCold: pb.SCALAR_SCHEMAS.bool }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { deletions: pb.listSchema(DELETION_REQUEST.schema(use)), keptChanges: pb.SCALAR_SCHEMAS.uint64, hasAllChanges: pb.SCALAR_SCHEMAS.bool, isCold: pb.SCALAR_SCHEMAS.bool, evictedSecondsAgo: pb.SCALAR_SCHEMAS.uint32 }, [], ['evictedSecondsAgo']),
 });
 
 /** A client's request to delete keys, whether or not it succeeded. */

@@ -13,6 +13,9 @@ const goneSchema = () =>
       ['deleted', 'expired', 'evicted', 'cleared', 'no_trace', 'unknown'],
     ),
     version: integer("The shard's version when the key was removed.").nullable(),
+    ageMs: integer(
+      'How long ago the key was evicted, if that is known. Requires the permission quorate|trace.',
+    ).nullable(),
     requests: list(
       'Recent requests to delete the key, newest first. Requires the permission quorate|trace.',
       object({
@@ -95,6 +98,7 @@ function responseOf({
     gone: gone && {
       cause: gone.cause === 'never_seen' ? 'no_trace' : gone.cause,
       version: gone.version,
+      ageMs: gone.ageMs,
       requests: (gone.requests ?? []).map((request) => ({ ...request, ageMs: Math.round(request.ageMs) })),
     },
     rules: (rules ?? []).map((rule) => ({ pattern: rule.pattern, rule: describeRule(rule) })),

@@ -1,0 +1,73 @@
+/** Finds the prefixes that would reject the next write because of their rule's limit, in the shards that this node leads. */
+import { decodeUtf8, hasSlots, type MetricsRegistry } from '../../foundation/base/index.js';
+import type { Host } from '../../replication/host/index.js';
+import type { Rule } from '../../shard/kv/index.js';
+import { lacksRoom, neededAfterRejection, type Room } from './next-write.js';
+
+export interface FullPrefixesDeps {
+  readonly host: Pick<Host, 'all'>;
+  readonly metrics: MetricsRegistry;
+}
+
+export class FullPrefixes {
+  private rejectedCount = 0;
+  /** See `neededAfterRejection`. The key is the rule's usage, which outlasts changes of the rules. */
+  private readonly neededBytes = new WeakMap<Rule['usage'], number>();
+
+  constructor(private readonly deps: FullPrefixesDeps) {}
+
+  poll(): void {
+    const rejecting = this.takeRejectingPatterns();
+    for (const rule of this.limitedRules()) {
+      const { usage } = rule;
+      if (rejecting.has(patternOf(rule))) this.neededBytes.set(usage, neededAfterRejection(roomOf(rule)));
+      else if (this.neededBytes.has(usage) && !this.isFull(rule)) this.neededBytes.delete(usage);
+    }
+  }
+
+  /** The number of full shards for each rule's pattern. */
+  count(): Map<string, number> {
+    const full = Map.groupBy(
+      this.limitedRules().filter((rule) => this.isFull(rule)),
+      patternOf,
+    );
+    return new Map([...full].map(([pattern, rules]) => [pattern, rules.length]));
+  }
+
+  private isFull(rule: Rule): boolean {
+    const room = roomOf(rule);
+    return lacksRoom(room) || room.freeBytes < (this.neededBytes.get(rule.usage) ?? 0);
+  }
+
+  /** Empty unless a rule has rejected a write since the last call. */
+  private takeRejectingPatterns(): Set<string | undefined> {
+    const { metrics } = this.deps;
+    const before = this.rejectedCount;
+    this.rejectedCount = metrics.sum('rule_rejected_total');
+    if (this.rejectedCount === before) return new Set();
+    const samples =
+      metrics
+        .list()
+        .find(({ name }) => name === 'rule_full_shards')
+        ?.read?.() ?? [];
+    return new Set(samples.filter(({ value }) => value > 0).map(({ labels }) => labels['rule']));
+  }
+
+  private limitedRules(): Rule[] {
+    return [...this.deps.host.all()].flatMap(({ serves, machine: { memory } }) =>
+      serves && memory?.rules.hasLimits === true && hasSlots(memory.ownership)
+        ? memory.rules.list.filter(({ bytesMax }) => bytesMax > 0)
+        : [],
+    );
+  }
+}
+
+/** A rule that evicts stays well below its ceiling, unless its keys can't be evicted. */
+function roomOf({ ceilingBytes, usage }: Rule): Room {
+  const { bytes, items } = usage;
+  return { freeBytes: ceilingBytes - bytes, limitBytes: ceilingBytes, usedBytes: bytes, keys: items };
+}
+
+function patternOf({ options }: Rule): string {
+  return `${decodeUtf8(options.prefix)}*`;
+}
