@@ -41,6 +41,7 @@ import {
 } from '../../../replication/group/index.js';
 import type { Host } from '../../../replication/host/index.js';
 import {
+  causeText,
   COMMAND_HEADER_BYTES,
   hasSession,
   isCall,
@@ -694,7 +695,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     if (reason !== 'STALE_MAP' && table.isAtNeighbor(pendingIndex, this.deps.nodeId))
       return this.router.localReads.onNeighborFailed(pendingIndex, reason);
     this.countLimitHit(pendingIndex, reason);
-    const cause = reason === 'LOW_MEMORY' ? `node ${leaderNode} is low on memory` : 'the command was not run';
+    const lowOnMemory = reason === 'LOW_MEMORY' ? `node ${leaderNode} is low on memory` : null;
     if (reason === 'LOW_MEMORY') leaderNode = 0;
     const leavesSession = table.sessionOf(pendingIndex) !== null && !table.has(pendingIndex, Mark.inDoubt);
     if (leavesSession) {
@@ -727,8 +728,9 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
         : sessionWrites.onResolveRejected(pendingIndex);
       if (!isStillResolving) this.replies.fail(handle, 'OUTCOME_UNKNOWN', 'the reply was lost', leaderNode);
     } else if (!isWithdrawn && (!mayRepeat || !sessionWrites.mayRepeat(pendingIndex))) {
-      const message = isBusy ? SHARD_IS_BUSY : cause;
-      this.replies.fail(handle, isStopped ? 'UNAVAILABLE' : reason, message, leaderNode);
+      const cause = isBusy ? SHARD_IS_BUSY : (lowOnMemory ?? causeText(reason));
+      if (isStopped) this.replies.fail(handle, 'UNAVAILABLE', 'the node is shutting down', leaderNode);
+      else this.replies.fail(handle, reason, cause, leaderNode);
     } else if (isLocal) this.router.sendToLeader(pendingIndex, command, start, end);
     else this.router.sendAgain(pendingIndex, leaderNode, command, start, end);
   }

@@ -160,12 +160,19 @@ export function kvErrorText(error: number, name: string): string {
   return KV_ERROR_TEXTS[error as KvError] ?? `ERR rejected with unknown error ${error}`;
 }
 
+/** Says why a command was rejected, if only the reason is known. Unlike Redis' texts, it doesn't start with a code. */
+export function causeText(reason: ErrorReason): string {
+  if (reason === 'OUT_OF_MEMORY')
+    return 'the memory is full. Delete keys, or run quorate doctor for advice on memory.max and eviction';
+  return FAILURE_TEXTS[reason].replace(/^\w+ |; nothing was applied/g, '');
+}
+
 /** The message for a failure. `detail` is human-readable, and may be empty. */
 export function failureText(reason: ErrorReason, detail: string): string {
   if (detail.startsWith(PARTLY_APPLIED)) return detail;
   const text = FAILURE_TEXTS[reason];
   // Clients match the full text of the out-of-memory error.
-  if (detail === '' || reason === 'OUT_OF_MEMORY') return text;
+  if (detail === '' || reason === 'OUT_OF_MEMORY' || detail === causeText(reason)) return text;
   return `${text} (${detail})`;
 }
 

@@ -3,9 +3,16 @@
  * way, and elect a new leader that would accept the write again. That leader must only be asked for the first attempt's
  * outcome. Then do the same with rejections, which must be retried exactly once.
  */
-import { describe, expect, it, test } from 'vitest';
+import { describe, expect, it, test, vi } from 'vitest';
 import { ByteReader, ERROR_REASONS, type ErrorReason } from '../../../../src/foundation/base/index.js';
-import { KvError, Op, SessionFieldsSlot, Tag } from '../../../../src/shard/protocol/index.js';
+import {
+  failureText,
+  FAILURE_TEXTS,
+  KvError,
+  Op,
+  SessionFieldsSlot,
+  Tag,
+} from '../../../../src/shard/protocol/index.js';
 import { RecordingSink, sessionOf, setCommand } from '../../../support/loop/commands.js';
 import { type FakeReplica, GatewayWorld } from '../../../support/loop/gateway.js';
 
@@ -82,6 +89,26 @@ describe.each([
     expect(s.sink.lines).toEqual(['1: ok']);
     expect(s.handed()).toBe(2);
   });
+
+  it.each([
+    ['OUT_OF_MEMORY', /^the memory is full/],
+    ['DISK_FULL', /^the disk is nearly full, writes are rejected\. Free/],
+    ['TOO_LARGE', /^the command is too large$/],
+    ['SHARD_FULL', /^the shard has reached its size limit/],
+  ] as const)(
+    'a write that was rejected with %s names the cause, and only once for Redis clients',
+    (reason, cause) => {
+      const s = scene(leader);
+      const messages: string[] = [];
+      vi.spyOn(s.sink, 'onResult').mockImplementation((_token, bytes, start, end) => {
+        messages.push(new ByteReader(bytes, start + 2, end).string16());
+      });
+      s.w.node(leader).replica(1).reject(reason);
+      s.w.run(FOR_EVER_MS);
+      expect(messages).toEqual([expect.stringMatching(cause)]);
+      expect(failureText(reason, messages[0] as string)).toBe(FAILURE_TEXTS[reason]);
+    },
+  );
 
   it('a write whose reply arrives after the caller was answered is not resent, and is answered only once', () => {
     const s = scene(leader);
