@@ -23,6 +23,13 @@ export class ApiError extends Error {
   }
 }
 
+/** A save was rejected because the value changed after it was read. The user may then choose to overwrite it. */
+export class Conflict extends Error {
+  constructor() {
+    super('another client has changed this value since you opened it, so nothing was saved');
+  }
+}
+
 export type Session =
   | { readonly state: 'checking' }
   | { readonly state: 'out'; readonly problem: string }

@@ -3,17 +3,20 @@ import { printable } from './bytes.js';
 
 const BYTES_SHOWN_MAX = 256;
 /** Shared references can expand exponentially, so the number of formatted values is limited. */
-const VALUES_MAX = 20_000;
+const SPARE_VALUES = 20_000;
+const VALUES_MAX = 1_000_000;
 const DEPTH_MAX = 32;
 
-export function formatValue(root: unknown): string {
-  let remaining = VALUES_MAX;
+/** `encodedBytes` is the size that the value was decoded from. Without shared references, each value takes at least a byte. */
+export function formatValue(root: unknown, encodedBytes = 0): string {
+  let remaining = Math.min(VALUES_MAX, SPARE_VALUES + encodedBytes);
   const parents: object[] = [];
 
   const format = (value: unknown): string => {
     remaining--;
     if (typeof value === 'string') return formatString(value);
     if (typeof value === 'bigint') return charge(`${value}n`);
+    if (Object.is(value, -0)) return '-0';
     if (typeof value !== 'object' || value === null) return String(value);
     if (value instanceof Date) return `Date(${value.toJSON() ?? 'invalid'})`;
     if (value instanceof RegExp || value instanceof URL) return charge(String(value));

@@ -1,23 +1,30 @@
 /** Shows a key's value and location, or why the key no longer exists. */
 import type { VNode } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
+import { useRef, useState } from 'preact/hooks';
 
-import { get, may, messageOf, send, sendJson } from '../data/api.js';
-import { bytesOfBase64, bytesOfText, printable, textOf } from '../data/bytes.js';
+import { ApiError, get, may, messageOf } from '../data/api.js';
+import { bytesOfBase64, printable } from '../data/bytes.js';
+import { COLLECTIONS } from '../data/collections.js';
 import { duration, sentence, size, whole } from '../data/format.js';
+import {
+  pathOf,
+  readInfos,
+  readString,
+  replaceString,
+  type KeyInfo,
+  type StringValue,
+} from '../data/key-api.js';
 import { linkTo } from '../data/place.js';
+import { useRepeated } from '../data/repeat.js';
+import { viewsOf, type Views } from '../data/value-views.js';
 import { Card, Empty, Facts, NodeChip, Notice } from '../parts/basics.js';
-import { act, ask, type Field } from '../parts/dialog.js';
+import { askForFile, askForTtl, askToDelete } from './key-dialogs.js';
 import { Elements } from './key-elements.js';
-import { readValue, ValueView, type Value } from './key-value.js';
+import { ValueView, type Save } from './key-value.js';
 
-export const TTL_FIELD: Field = {
-  name: 'ttl',
-  label: 'TTL in seconds',
-  type: 'number',
-  isOptional: true,
-  hint: 'Leave empty if the key should never expire.',
-};
+const CHECK_MS = 2_000;
+/** If a larger string changes, it is only read again on request. */
+const RELOADED_BYTES_MAX = 256 * 1024;
 
 const CAUSES: Readonly<Record<string, string>> = {
   deleted: 'It was deleted',
@@ -37,7 +44,6 @@ interface Explanation {
     readonly elements: number | null;
     readonly version: number;
     readonly bytes: number;
-    readonly ttlMs: number | null;
   } | null;
   readonly gone: {
     readonly cause: string;
@@ -55,17 +61,64 @@ interface Explanation {
   readonly notes: readonly string[];
 }
 
-/** `encodedKey` is Base64url, because browsers would normalize a key such as `..` in a path. */
-export function pathOf(route: 'keys' | 'explain', encodedKey: string): string {
-  return `${route}/${encodeURIComponent(encodedKey.replaceAll('.', ''))}?keyEncoding=base64url`;
+interface Contents {
+  readonly explanation: Explanation;
+  /** A string key's value, or the reason why it couldn't be read. */
+  readonly value: (StringValue & Views) | string | null;
 }
 
-async function readKey(encodedKey: string): Promise<readonly [Explanation, Value | null]> {
+interface Shown {
+  readonly contents?: Contents;
+  /** The latest check, which may be newer than `contents`. */
+  readonly info?: KeyInfo;
+  readonly isOutdated?: boolean;
+  readonly problem?: string;
+}
+
+async function readContents(encodedKey: string): Promise<Contents> {
   const explanation = await get<Explanation>(pathOf('explain', encodedKey));
-  return [
-    explanation,
-    explanation.stored?.type === 'string' ? await readValue(pathOf('keys', encodedKey)) : null,
-  ];
+  if (explanation.stored?.type !== 'string') return { explanation, value: null };
+  const value = await readString(encodedKey).then(
+    async (read) => ({ ...read, ...(await viewsOf(read.bytes)) }),
+    messageOf,
+  );
+  return { explanation, value };
+}
+
+/** Reads the key, and reads it again once it has changed or `changes` has. `onGone` is called if it disappears. */
+function useKey(encodedKey: string, changes: number, onGone: () => void): Shown {
+  const [shown, setShown] = useState<Shown>({});
+  const last = useRef<{ readonly contents: Contents; readonly changes: number } | null>(null);
+  const check = async (): Promise<Shown & { readonly contents: Contents }> => {
+    const [info = {}] = await readInfos([encodedKey]);
+    if (info.error) throw new ApiError(info.error.code, info.error.message);
+    const contents = last.current?.changes === changes ? last.current.contents : null;
+    if (contents !== null) {
+      const isOutdated = info.version !== contents.explanation.stored?.version;
+      if (
+        !isOutdated ||
+        (info.type === 'string' && (info.bytes ?? 0) > RELOADED_BYTES_MAX && contents.value !== null)
+      )
+        return { contents, info, isOutdated };
+    }
+    return { contents: await readContents(encodedKey), info };
+  };
+  useRepeated(
+    async (isWanted) => {
+      const outcome = await check().catch((error: unknown) => {
+        if (isWanted()) setShown((before) => ({ ...before, problem: messageOf(error) }));
+        throw error;
+      });
+      if (!isWanted()) return;
+      const { contents } = outcome;
+      if (last.current?.contents.explanation.stored && !contents.explanation.stored) onGone();
+      last.current = { contents, changes };
+      setShown(outcome);
+    },
+    CHECK_MS,
+    [encodedKey, changes],
+  );
+  return shown;
 }
 
 export function KeyDetails({
@@ -77,44 +130,40 @@ export function KeyDetails({
   changes: number;
   onChange: () => void;
 }): VNode {
-  const [read, setRead] = useState<readonly [Explanation, Value | null] | string | null>(null);
-  useEffect(() => {
-    let isWanted = true;
-    void readKey(encodedKey)
-      .catch(messageOf)
-      .then((outcome) => isWanted && setRead(outcome));
-    return () => void (isWanted = false);
-  }, [encodedKey, changes]);
-  const name = printable(bytesOfBase64(encodedKey));
+  const { contents, info, isOutdated, problem } = useKey(encodedKey, changes, onChange);
+  const keyBytes = bytesOfBase64(encodedKey);
+  const name = printable(keyBytes);
   const title = <span class="code">{name}</span>;
-  if (read === null)
-    return (
-      <Card title={title}>
-        <Empty>Loading…</Empty>
-      </Card>
-    );
-  if (typeof read === 'string')
-    return (
-      <Card title={title}>
-        <Notice tone="bad">{sentence(read)}.</Notice>
-      </Card>
-    );
-  const [{ slot, shard, leader, replicas, stored, gone, rules, notes }, value] = read;
+  const readAgain = (
+    <button class="link" onClick={onChange}>
+      Read it again
+    </button>
+  );
+  const failure = problem !== undefined && (
+    <Notice tone="bad">
+      {sentence(problem)}.{contents && ' This is the last known state.'}
+    </Notice>
+  );
+  if (contents === undefined) return <Card title={title}>{failure || <Empty>Loading…</Empty>}</Card>;
+  const { explanation, value } = contents;
+  const { slot, shard, leader, replicas, stored, gone, rules, notes } = explanation;
+  const collection = COLLECTIONS[stored?.type ?? ''];
   return (
     <Card
       title={title}
       actions={
         stored && (
-          <Actions
-            encodedKey={encodedKey}
-            name={name}
-            value={value}
-            etag={value?.etag ?? `"${stored.version}"`}
-            onChange={onChange}
-          />
+          <>
+            {may('pexpire') && (
+              <button onClick={() => askForTtl(encodedKey, info?.ttlMs, onChange)}>Change TTL</button>
+            )}
+            {may('del') && <button onClick={() => askToDelete(encodedKey, name, onChange)}>Delete</button>}
+          </>
         )
       }
     >
+      {failure}
+      {isOutdated && <Notice tone="warning">This key has changed since it was read. {readAgain}</Notice>}
       {gone && (
         <Notice tone="warning">
           <b>This key doesn't exist.</b> {CAUSES[gone.cause] ?? 'The reason is unknown'}
@@ -133,7 +182,7 @@ export function KeyDetails({
             Type: stored.type,
             ...(stored.elements !== null && { Elements: whole(stored.elements) }),
             Size: size(stored.bytes),
-            TTL: stored.ttlMs === null ? 'none' : duration(stored.ttlMs),
+            TTL: info?.ttlMs === undefined ? 'none' : duration(info.ttlMs),
             Version: whole(stored.version),
           }),
           Slot: (
@@ -146,14 +195,22 @@ export function KeyDetails({
           ...Object.fromEntries(rules.map(({ pattern, rule }) => [`Rule ${pattern}`, rule])),
         }}
       />
-      {value && <ValueView value={value} />}
-      {stored && stored.elements !== null && (
+      {typeof value === 'string' ? (
+        <Notice tone="bad">
+          The value can't be read: {value}. {readAgain}
+        </Notice>
+      ) : (
+        value && <StringView encodedKey={encodedKey} name={name} value={value} onChange={onChange} />
+      )}
+      {stored && collection && (
         <Elements
-          key={stored.version}
-          encodedKey={encodedKey}
-          type={stored.type}
-          count={stored.elements}
+          key={stored.type}
+          keyBytes={keyBytes}
+          collection={collection}
+          count={stored.elements ?? 0}
           bytes={stored.bytes}
+          version={stored.version}
+          onChange={onChange}
         />
       )}
       {notes.map((note) => (
@@ -165,83 +222,30 @@ export function KeyDetails({
   );
 }
 
-function Actions({
+function StringView({
   encodedKey,
   name,
   value,
-  etag,
   onChange,
 }: {
   encodedKey: string;
   name: string;
-  /** The key's value, or null if the key holds a collection. */
-  value: Value | null;
-  etag: string;
+  value: StringValue & Views;
   onChange: () => void;
 }): VNode {
-  const path = pathOf('keys', encodedKey);
-  // A text area would normalize carriage returns, so such values can't be edited.
-  const text = value === null || value.isCut || value.bytes.includes(0x0d) ? null : textOf(value.bytes);
-  const ifUnchanged = { 'if-match': etag };
-  const change = async (request: Promise<unknown>, message: string): Promise<string> => {
-    await request.finally(onChange);
-    return message;
-  };
-  const download = async (): Promise<string> => {
-    const href = URL.createObjectURL(await (await send(path)).blob());
+  const save: Save = (bytes, isForced) => replaceString(encodedKey, value, bytes, isForced).finally(onChange);
+  const download = (): void => {
+    const href = URL.createObjectURL(new Blob([new Uint8Array(value.bytes)]));
     Object.assign(document.createElement('a'), {
       href,
       download: `${name.replaceAll(/\W/g, '_').slice(0, 100)}.bin`,
     }).click();
     URL.revokeObjectURL(href);
-    return 'value downloaded';
   };
-  const edit = (): void =>
-    ask({
-      title: 'Edit value',
-      fields: [
-        {
-          name: 'value',
-          label: 'Value',
-          type: 'lines',
-          value: text ?? '',
-          isOptional: true,
-          hint: 'Saving fails if someone else has changed the key in the meantime. The TTL stays the same.',
-        },
-      ],
-      confirm: 'Save',
-      run: (valueOf) =>
-        change(
-          send(`${path}&keepTtl=true`, {
-            method: 'PUT',
-            headers: ifUnchanged,
-            body: bytesOfText(valueOf('value')),
-          }),
-          'value saved',
-        ),
-    });
-  const expire = (): void =>
-    ask({
-      title: 'Change TTL',
-      fields: [TTL_FIELD],
-      confirm: 'Save',
-      run: (valueOf) =>
-        change(sendJson('PATCH', path, { ttlMs: Number(valueOf('ttl')) * 1000 || null }), 'TTL changed'),
-    });
-  const remove = (): void =>
-    ask({
-      title: 'Delete this key?',
-      body: <pre class="wrapped">{name}</pre>,
-      confirm: 'Delete',
-      isDangerous: true,
-      run: () => change(send(path, { method: 'DELETE', headers: ifUnchanged }), 'key deleted'),
-    });
   return (
-    <>
-      {text !== null && may('set') && <button onClick={edit}>Edit</button>}
-      {may('pexpire') && <button onClick={expire}>Change TTL</button>}
-      {value && <button onClick={() => act(download)}>Download</button>}
-      {may('del') && <button onClick={remove}>Delete</button>}
-    </>
+    <ValueView value={value} name="value" save={may('set') ? save : 'it needs the permission +set'}>
+      <button onClick={download}>Download</button>
+      {may('set') && <button onClick={() => askForFile(save)}>Upload</button>}
+    </ValueView>
   );
 }

@@ -1,169 +1,132 @@
-/** Shows the elements of a list, hash, set, sorted set or stream. Fetches one page at a time with `/v1/call`. */
-import type { VNode } from 'preact';
+/** Shows and edits the elements of a list, hash, set, sorted set or stream, one page at a time. */
+import { Fragment, type VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 
-import { messageOf, sendJson } from '../data/api.js';
-import { base64Of, bytesOfBase64, bytesOfText, printable } from '../data/bytes.js';
-import type { Reply } from '../data/commands.js';
-import { sentence, size } from '../data/format.js';
+import { may, messageOf } from '../data/api.js';
+import { bytesOfText, printableStart } from '../data/bytes.js';
+import {
+  addElement,
+  changeElement,
+  type Collection,
+  type Element,
+  type ElementPage,
+} from '../data/collections.js';
+import { sentence } from '../data/format.js';
+import { viewsOf } from '../data/value-views.js';
 import { Empty, Notice } from '../parts/basics.js';
-import { Table } from '../parts/table.js';
+import { act, ask, type Field, type Question } from '../parts/dialog.js';
+import { Table, type Column } from '../parts/table.js';
+import { editorOf, ValueView, type Save } from './key-value.js';
 
 const PAGE_ELEMENTS_MAX = 50;
 /** If the elements are large, a page has fewer of them, so that it stays near this size. */
 const PAGE_BYTES = 1024 * 1024;
-const SHOWN_LENGTH_MAX = 1000;
+const SHOWN_BYTES_MAX = 160;
+/** The columns with short values that need no viewer. */
+const NARROW_TITLES = ['Index', 'ID', 'Score'];
 
-interface Page {
-  readonly rows: readonly (readonly string[])[];
-  /** Where the next page starts, or null on the last page. */
-  readonly next: string | null;
+interface ElementsProps {
+  readonly keyBytes: Uint8Array;
+  readonly collection: Collection;
+  readonly count: number;
+  readonly bytes: number;
+  /** The page is read again when this changes. */
+  readonly version: number;
+  readonly onChange: () => void;
 }
 
-interface View {
-  readonly titles: readonly string[];
-  /** Where the first page starts. */
-  readonly start: string;
-  /** The command that reads a page, without the key. */
-  command(from: string, length: number): readonly [string, ...(string | number)[]];
-  page(items: readonly Reply[], from: string, length: number): Page;
+function whyDenied({ permission }: Collection): string {
+  return `changes need the permissions +${permission} and +eval`;
 }
 
-function shown({ value, valueBase64 = '' }: Partial<Reply> = {}): string {
-  const bytes = value === undefined ? bytesOfBase64(valueBase64) : bytesOfText(value);
-  if (bytes.length <= SHOWN_LENGTH_MAX) return printable(bytes);
-  // Truncate text at a character boundary. Otherwise it would be displayed as binary data.
-  const start =
-    value === undefined ? bytes.subarray(0, SHOWN_LENGTH_MAX) : bytesOfText(value.slice(0, SHOWN_LENGTH_MAX));
-  return start.length === bytes.length ? printable(bytes) : `${printable(start)}… (${size(bytes.length)})`;
+/** The fields of a new element. */
+export function inputFields({ inputs }: Collection): Field[] {
+  return inputs.map((label) => ({
+    name: label,
+    label,
+    isOptional: label !== 'Score',
+    ...((label === 'Value' || label === 'Element') && { type: 'lines' }),
+  }));
 }
 
-function inRows(items: readonly Reply[] = [], width: number): string[][] {
-  return Array.from({ length: items.length / width }, (_, row) =>
-    items.slice(row * width, (row + 1) * width).map(shown),
+export function Elements(props: ElementsProps): VNode {
+  const { keyBytes, collection, count, bytes, version, onChange } = props;
+  /** `starts` has the start positions of the current page and all earlier pages. */
+  const [wanted, setWanted] = useState({ search: '', starts: [null] as readonly (string | null)[] });
+  const [read, setRead] = useState<{ readonly page: ElementPage | string; readonly number: number } | null>(
+    null,
   );
-}
-
-/** Requests one extra element to find out whether there is another page. */
-function byRank(name: string, titles: string[], ...options: string[]): View {
-  return {
-    titles,
-    start: '0',
-    command: (from, length) => [name, from, Number(from) + length, ...options],
-    page: (items, from, length) => ({
-      rows: items
-        .slice(0, length)
-        .map((item, i) => [String(Number(from) + i), ...(item.items ?? [item]).map(shown)]),
-      next: items.length > length ? String(Number(from) + length) : null,
-    }),
-  };
-}
-
-function byCursor(name: string, titles: string[]): View {
-  return {
-    titles,
-    start: '0',
-    command: (from, length) => [name, from, 'COUNT', length],
-    page: ([cursor, page]) => ({
-      rows: inRows(page?.items, titles.length),
-      next: cursor?.value === '0' ? null : (cursor?.value ?? null),
-    }),
-  };
-}
-
-const VIEWS: Readonly<Record<string, View>> = {
-  list: byRank('LRANGE', ['Index', 'Element']),
-  zset: byRank('ZRANGE', ['Rank', 'Member', 'Score'], 'WITHSCORES'),
-  hash: byCursor('HSCAN', ['Field', 'Value']),
-  set: byCursor('SSCAN', ['Member']),
-  stream: {
-    titles: ['ID', 'Fields'],
-    start: '-',
-    command: (from, length) => ['XRANGE', from, '+', 'COUNT', length + 1],
-    page: (items, _from, length) => ({
-      rows: items.slice(0, length).map(({ items: [id, fields] = [] }) => [
-        shown(id),
-        inRows(fields?.items, 2)
-          .map((pair) => pair.join(': '))
-          .join(', '),
-      ]),
-      next: items[length]?.items?.[0]?.value ?? null,
-    }),
-  },
-};
-
-/** Columns whose text wraps. */
-const WIDE_TITLES = ['Element', 'Member', 'Value', 'Fields'];
-
-async function readPage(view: View, encodedKey: string, from: string, length: number): Promise<Page> {
-  const [command, ...words] = view.command(from, length);
-  const args = [bytesOfBase64(encodedKey), ...words.map((word) => bytesOfText(String(word)))];
-  const response = await sendJson('POST', 'call', { command, argsBase64: args.map(base64Of) });
-  return view.page(((await response.json()) as Reply).items ?? [], from, length);
-}
-
-export function Elements({
-  encodedKey,
-  type,
-  count,
-  bytes,
-}: {
-  encodedKey: string;
-  type: string;
-  count: number;
-  bytes: number;
-}): VNode {
-  const view = VIEWS[type];
-  /** The start positions of the current page and all earlier pages. */
-  const [starts, setStarts] = useState([view?.start ?? '']);
-  const [page, setPage] = useState<Page | string | null>(null);
-  const [number, setNumber] = useState(1);
-  const length = Math.max(
-    1,
-    Math.min(PAGE_ELEMENTS_MAX, Math.floor((PAGE_BYTES * count) / Math.max(1, bytes))),
-  );
+  const { search, starts } = wanted;
   useEffect(() => {
     let isWanted = true;
-    if (view !== undefined)
-      void readPage(view, encodedKey, starts.at(-1) ?? '', length)
-        .catch(messageOf)
-        .then((outcome) => {
-          if (!isWanted) return;
-          setPage(outcome);
-          setNumber(starts.length);
-        });
+    const length = Math.max(
+      1,
+      Math.min(PAGE_ELEMENTS_MAX, Math.floor((PAGE_BYTES * count) / Math.max(1, bytes))),
+    );
+    void collection
+      .read({ key: keyBytes, search, from: starts.at(-1) ?? null, length })
+      .catch(messageOf)
+      .then((page) => isWanted && setRead({ page, number: starts.length }));
     return () => void (isWanted = false);
-  }, [starts]);
-  if (view === undefined) return <Empty>The console can't display keys of type {type}.</Empty>;
-  if (page === null) return <Empty>Loading…</Empty>;
+  }, [wanted, version]);
+  if (read === null) return <Empty>Loading…</Empty>;
+  const { page, number } = read;
   const next = typeof page === 'string' ? null : page.next;
+  const add = (): void =>
+    ask({
+      title: `New ${collection.noun}`,
+      fields: inputFields(collection),
+      confirm: 'Add',
+      async run(valueOf) {
+        await addElement(keyBytes, collection, collection.inputs.map(valueOf)).finally(onChange);
+        return `${collection.noun} added`;
+      },
+    });
+  const whyFixed = may(collection.permission) ? collection.whyFixed : whyDenied(collection);
   return (
     <>
+      <div class="spread">
+        <input
+          class="filter"
+          placeholder={collection.searchLabel}
+          aria-label={collection.searchLabel}
+          spellcheck={false}
+          onKeyDown={({ key, currentTarget }) =>
+            key === 'Enter' && setWanted({ search: currentTarget.value, starts: [null] })
+          }
+        />
+        {may(collection.permission) && <button onClick={add}>Add {collection.noun}</button>}
+      </div>
+      {whyFixed && <small class="muted">{sentence(whyFixed)}.</small>}
       {typeof page === 'string' ? (
         <Notice tone="bad">{sentence(page)}.</Notice>
       ) : (
         <Table
-          rows={page.rows}
-          keyOf={(row) => page.rows.indexOf(row)}
-          pageRows={Math.max(1, page.rows.length)}
-          empty="No elements on this page."
-          columns={view.titles.map((title, at) => ({
-            title,
-            isWide: WIDE_TITLES.includes(title),
-            show: (row: readonly string[]) => <span class="code">{row[at]}</span>,
-          }))}
+          rows={page.elements}
+          keyOf={(element) => page.elements.indexOf(element)}
+          pageRows={Math.max(1, page.elements.length)}
+          empty={
+            next === null
+              ? 'No elements found.'
+              : 'No elements found so far. The next page continues the search.'
+          }
+          columns={columnsOf(props)}
         />
       )}
       {(starts.length > 1 || next !== null) && (
         <footer class="pager">
           <span class="muted">Page {number}</span>
-          <button type="button" disabled={starts.length === 1} onClick={() => setStarts(starts.slice(0, -1))}>
+          <button
+            type="button"
+            disabled={starts.length === 1}
+            onClick={() => setWanted({ search, starts: starts.slice(0, -1) })}
+          >
             Previous
           </button>
           <button
             type="button"
             disabled={next === null || number !== starts.length}
-            onClick={() => next !== null && setStarts([...starts, next])}
+            onClick={() => setWanted({ search, starts: [...starts, next] })}
           >
             Next
           </button>
@@ -171,4 +134,116 @@ export function Elements({
       )}
     </>
   );
+}
+
+function columnsOf({ keyBytes, collection, onChange }: ElementsProps): Column<Element>[] {
+  const { noun, titles, setValue, rename, remove, whyFixed } = collection;
+  const [nameTitle, valueTitle] = titles;
+  const labelOf = ({ name }: Element): string => `${noun} ${printableStart(name, SHOWN_BYTES_MAX)}`;
+  const saveWith = (script: string | undefined, element: Element): Save | string => {
+    if (script === undefined) return whyFixed ?? `to rename a ${noun}, add a new one and delete this one`;
+    if (!may(collection.permission)) return whyDenied(collection);
+    return (bytes, isForced) => changeElement(keyBytes, script, element, bytes, isForced).finally(onChange);
+  };
+  const cell = (title: string, element: Element, bytes: Uint8Array, script: string | undefined): VNode => {
+    const text = printableStart(bytes, SHOWN_BYTES_MAX);
+    if (NARROW_TITLES.includes(title)) return <span class="code">{text}</span>;
+    const open = (): void => act(() => viewerOf(labelOf(element), bytes, saveWith(script, element), false));
+    return (
+      <button class="element code" title="Show all of it" onClick={open}>
+        {text || <i class="muted">empty</i>}
+      </button>
+    );
+  };
+  const valueCell = (title: string, element: Element): VNode[] =>
+    element.values.map((bytes, i, { length }) => (
+      <Fragment key={i}>
+        {cell(title, element, bytes, setValue)}
+        {i < length - 1 && (i % 2 === 0 ? ': ' : <br />)}
+      </Fragment>
+    ));
+  const edit = (element: Element): void => {
+    const [bytes, script] = setValue === undefined ? [element.name, rename] : [element.values[0], setValue];
+    const save = saveWith(script, element);
+    if (valueTitle === 'Score' && typeof save !== 'string')
+      return ask(scoreEditor(labelOf(element), element, save));
+    act(() => viewerOf(labelOf(element), bytes as Uint8Array, save, true));
+  };
+  const confirmRemoval = (element: Element): void =>
+    ask({
+      title: `Delete this ${noun}?`,
+      body: (
+        <pre class="wrapped">
+          {[element.name, ...element.values.slice(0, 2)]
+            .map((bytes) => printableStart(bytes, SHOWN_BYTES_MAX))
+            .join('\n')}
+        </pre>
+      ),
+      confirm: 'Delete',
+      isDangerous: true,
+      async run() {
+        await changeElement(keyBytes, remove, element).finally(onChange);
+        return `${noun} deleted`;
+      },
+    });
+  const actions = (element: Element): VNode => (
+    <div class="actions">
+      {whyFixed === undefined && (
+        <button aria-label={`Edit ${labelOf(element)}`} onClick={() => edit(element)}>
+          Edit
+        </button>
+      )}
+      <button aria-label={`Delete ${labelOf(element)}`} onClick={() => confirmRemoval(element)}>
+        Delete
+      </button>
+    </div>
+  );
+  const isValueWide = valueTitle !== undefined && !NARROW_TITLES.includes(valueTitle);
+  return [
+    {
+      title: nameTitle,
+      isWide: !isValueWide,
+      show: (element) => cell(nameTitle, element, element.name, rename),
+    },
+    ...(valueTitle === undefined
+      ? []
+      : [
+          {
+            title: valueTitle,
+            isWide: isValueWide,
+            show: (element: Element) => valueCell(valueTitle, element),
+          },
+        ]),
+    ...(may(collection.permission) ? [{ title: '', show: actions }] : []),
+  ];
+}
+
+/** With `wantsEditor`, it skips to the editor if there is no part to choose first. */
+async function viewerOf(
+  name: string,
+  bytes: Uint8Array,
+  save: Save | string,
+  wantsEditor: boolean,
+): Promise<Question> {
+  const value = await viewsOf(bytes);
+  const [view] = value.views;
+  const editor = editorOf(name, view, 0, save);
+  if (wantsEditor && view.starts.length === 1 && typeof editor !== 'string') return editor;
+  return { title: sentence(name), isWide: true, body: <ValueView value={value} name={name} save={save} /> };
+}
+
+function scoreEditor(name: string, { values: [score = new Uint8Array(0)] }: Element, save: Save): Question {
+  const value = printableStart(score, SHOWN_BYTES_MAX);
+  return {
+    title: `Edit ${name}`,
+    fields: [
+      { name: 'score', label: 'Score', value, hint: 'To change the member itself, select it in the table.' },
+    ],
+    confirm: 'Save',
+    async run(valueOf, isForced) {
+      if (valueOf('score') === value) return 'nothing changed';
+      await save(bytesOfText(valueOf('score').trim()), isForced);
+      return 'score saved';
+    },
+  };
 }

@@ -3,15 +3,19 @@
  * time. Types, sizes and TTLs are fetched only for the rendered keys.
  */
 import type { VNode } from 'preact';
-import { useEffect, useMemo, useState } from 'preact/hooks';
+import { useMemo, useState } from 'preact/hooks';
 
-import { sendJson } from '../data/api.js';
-import { base64Of, bytesOfBase64 } from '../data/bytes.js';
-import { count, duration, NONE, size, whole } from '../data/format.js';
+import { duration, keysText, NONE, size, whole } from '../data/format.js';
+import { readInfos, type KeyInfo } from '../data/key-api.js';
+import { searchForPrefix } from '../data/key-pattern.js';
 import { linkTo } from '../data/place.js';
+import { useRepeated } from '../data/repeat.js';
 import { Icon } from '../parts/icon.js';
 
 const PAGE_ROWS = 50;
+const REFRESH_MS = 10_000;
+/** The number of keys that are described per request. */
+const BATCH_KEYS = 500;
 
 export interface ListedKey {
   /** The key in Base64url. */
@@ -20,18 +24,14 @@ export interface ListedKey {
   readonly name: string;
 }
 
-interface KeyInfo {
-  readonly found?: boolean;
-  readonly type?: string;
-  readonly bytes?: number;
-  readonly ttlMs?: number;
-}
-
 interface TreeProps {
   /** Sorted by name. */
   readonly keys: readonly ListedKey[];
-  /** The search prefix. */
+  /** The text of the search, and the prefix of all its results. */
+  readonly search: string;
   readonly prefix: string;
+  /** The types, sizes and TTLs are read again when this changes. */
+  readonly changes: number;
   readonly selected: string | null;
   /** False if the scan hasn't finished, so folders may contain more keys. */
   readonly isComplete: boolean;
@@ -72,11 +72,11 @@ function groupKeys(
 }
 
 function Level(props: LevelProps): VNode {
-  const { keys, path, prefix, selected } = props;
+  const { keys, path, search, changes, selected } = props;
   const [rowsMax, setRowsMax] = useState(PAGE_ROWS);
   const { directories, leaves } = useMemo(() => groupKeys(keys, path), [keys, path]);
   const shown = useMemo(() => leaves.slice(0, Math.max(0, rowsMax - directories.length)), [leaves, rowsMax]);
-  const infos = useKeyInfos(shown);
+  const infos = useKeyInfos(shown, changes);
   const hiddenRows = directories.length + leaves.length - rowsMax;
   return (
     <ul>
@@ -95,7 +95,7 @@ function Level(props: LevelProps): VNode {
           <li key={id}>
             <a
               class="row"
-              href={linkTo('keys', { prefix, key: id })}
+              href={linkTo('keys', { search, key: id })}
               title={name}
               aria-current={id === selected}
             >
@@ -124,11 +124,11 @@ function Directory(props: LevelProps & { readonly label: string }): VNode {
     <li>
       <button class="folder" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
         <Icon name="chevron" /> <span class="code">{label}</span>{' '}
-        <small class="muted">{isComplete ? count(keys.length, 'key') : `${whole(keys.length)}+ keys`}</small>
+        <small class="muted">{isComplete ? keysText(keys.length) : `${whole(keys.length)}+ keys`}</small>
       </button>
       {/* A path with escaped bytes can't be used as a search prefix. */}
       {isOpen && !isComplete && !path.includes('\\x') && (
-        <a class="narrow" href={linkTo('keys', { prefix: path })}>
+        <a class="narrow" href={linkTo('keys', { search: searchForPrefix(path) })}>
           Search only this prefix
         </a>
       )}
@@ -138,18 +138,20 @@ function Directory(props: LevelProps & { readonly label: string }): VNode {
 }
 
 /** Returns the info by key ID. A key has no info while it is loading, or if the request failed. */
-function useKeyInfos(keys: readonly ListedKey[]): ReadonlyMap<string, KeyInfo | undefined> {
+function useKeyInfos(keys: readonly ListedKey[], changes: number): ReadonlyMap<string, KeyInfo | undefined> {
   const [infos, setInfos] = useState<ReadonlyMap<string, KeyInfo | undefined>>(new Map());
-  useEffect(() => {
-    const missing = keys.filter(({ id }) => !infos.has(id));
-    if (missing.length === 0) return;
-    const operations = missing.map(({ id }) => ({ op: 'info', keyBase64: base64Of(bytesOfBase64(id)) }));
-    sendJson('POST', 'batch', { operations })
-      .then((response) => response.json() as Promise<{ results: KeyInfo[] }>)
-      .then(({ results }) =>
-        setInfos((known) => new Map([...known, ...missing.map(({ id }, i) => [id, results[i]] as const)])),
-      )
-      .catch(() => undefined);
-  }, [keys]);
+  useRepeated(
+    async (isWanted) => {
+      const read = new Map<string, KeyInfo | undefined>();
+      for (let at = 0; at < keys.length && isWanted(); at += BATCH_KEYS) {
+        const ids = keys.slice(at, at + BATCH_KEYS).map(({ id }) => id);
+        const results = await readInfos(ids).catch(() => []);
+        ids.forEach((id, i) => read.set(id, results[i]));
+      }
+      if (isWanted()) setInfos(read);
+    },
+    REFRESH_MS,
+    [keys, changes],
+  );
   return infos;
 }

@@ -1,14 +1,15 @@
-/** Searches for keys by prefix, and shows the selected key next to the results. */
+/** Searches for keys by prefix or pattern, and shows the selected key next to the results. */
 import type { VNode } from 'preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 
-import { get, may, messageOf, send } from '../data/api.js';
+import { get, may, messageOf } from '../data/api.js';
 import { base64UrlOf, bytesOfBase64, bytesOfText, printable } from '../data/bytes.js';
-import { count, sentence } from '../data/format.js';
-import { goTo, usePlace } from '../data/place.js';
+import { keysText, sentence } from '../data/format.js';
+import { isPattern, searchForPrefix, searchOf } from '../data/key-pattern.js';
+import { goTo, linkTo, usePlace } from '../data/place.js';
 import { Card, Empty, Notice } from '../parts/basics.js';
-import { ask } from '../parts/dialog.js';
-import { KeyDetails, pathOf, TTL_FIELD } from './key-details.js';
+import { KeyDetails } from './key-details.js';
+import { askForNewKey } from './key-dialogs.js';
 import { KeyTree } from './key-tree.js';
 
 /**
@@ -16,7 +17,9 @@ import { KeyTree } from './key-tree.js';
  * on a large cluster.
  */
 const PAGE_KEYS = 1_000;
-const REQUESTS_MAX = 20;
+const REQUESTS_MAX = 100;
+/** If a pattern matches few of the keys with its prefix, each request fetches this many. */
+const SPARSE_PAGE_KEYS = 10_000;
 const LISTED_MAX = 10_000;
 const NAME_LENGTH_MAX = 200;
 const NAME_ORDER = new Intl.Collator('en', { numeric: true });
@@ -39,10 +42,12 @@ const NOTHING: Found = { names: new Map(), cursor: '', isBusy: true, problem: ''
 
 export function KeysPage(): VNode {
   const { parameters } = usePlace();
-  const prefix = parameters.get('prefix') ?? '';
+  const search = parameters.get('search') ?? searchForPrefix(parameters.get('prefix') ?? '');
+  const { prefix } = searchOf(search);
   const chosen = parameters.get('key');
   const [changes, setChanges] = useState(0);
-  const [found, findMore] = useScan(prefix, changes);
+  const [scans, setScans] = useState(0);
+  const [found, findMore] = useScan(search, scans);
   const keys = useMemo(
     () =>
       Array.from(found.names, ([id, name]) => ({ id, name })).sort((a, b) =>
@@ -52,47 +57,34 @@ export function KeysPage(): VNode {
   );
   const input = useRef<HTMLInputElement>(null);
   const onChange = (): void => setChanges((number) => number + 1);
-  const search = (event: SubmitEvent): void => {
+  const startOver = (): void => {
+    setScans((number) => number + 1);
+    onChange();
+  };
+  const submit = (event: SubmitEvent): void => {
     event.preventDefault();
     const wanted = input.current?.value ?? '';
-    if (wanted === prefix) onChange();
-    goTo('keys', { prefix: wanted });
+    if (wanted === search) startOver();
+    goTo('keys', { search: wanted });
   };
   const explain = (): void =>
-    goTo('keys', { prefix, key: base64UrlOf(bytesOfText(input.current?.value ?? '')) });
+    goTo('keys', { search, key: base64UrlOf(bytesOfText(input.current?.value ?? '')) });
   const create = (): void =>
-    ask({
-      title: 'New key',
-      fields: [
-        { name: 'key', label: 'Key', value: prefix },
-        { name: 'value', label: 'Value', type: 'lines', isOptional: true },
-        TTL_FIELD,
-      ],
-      confirm: 'Create',
-      async run(valueOf) {
-        const key = base64UrlOf(bytesOfText(valueOf('key')));
-        const ttl = valueOf('ttl') && `&ttlMs=${Number(valueOf('ttl')) * 1000}`;
-        await send(pathOf('keys', key) + ttl, {
-          method: 'PUT',
-          headers: { 'if-none-match': '*' },
-          body: bytesOfText(valueOf('value')),
-        });
-        goTo('keys', { prefix, key });
-        onChange();
-        return 'key created';
-      },
+    askForNewKey(prefix, (key) => {
+      goTo('keys', { search, key });
+      startOver();
     });
 
   return (
     <>
-      <form class="search" role="search" onSubmit={search}>
+      <form class="search" role="search" onSubmit={submit}>
         <input
           ref={input}
-          key={prefix}
+          key={search}
           type="search"
-          defaultValue={prefix}
-          placeholder="Prefix or key"
-          aria-label="Prefix or key"
+          defaultValue={search}
+          placeholder="A key, a prefix, or a pattern such as user:*:cart"
+          aria-label="Key, prefix or pattern"
           spellcheck={false}
         />
         <button class="primary">Search</button>
@@ -111,11 +103,9 @@ export function KeysPage(): VNode {
       </form>
       <div class="split">
         <Card
-          title={`${count(found.names.size, 'key')}${found.cursor === null ? '' : ' so far'}`}
+          title={`${keysText(found.names.size)}${found.cursor === null ? '' : ' so far'}`}
           hint={
-            found.cursor !== null &&
-            found.names.size >= LISTED_MAX &&
-            'To see other keys, search for a longer prefix.'
+            found.cursor !== null && found.names.size >= LISTED_MAX && 'To see other keys, narrow the search.'
           }
           actions={
             found.cursor !== null &&
@@ -127,11 +117,22 @@ export function KeysPage(): VNode {
           }
         >
           {found.problem && <Notice tone="bad">{sentence(found.problem)}.</Notice>}
-          {found.names.size === 0 && found.cursor === null && <Empty>No keys found.</Empty>}
+          {found.names.size === 0 && found.cursor === null && (
+            <Empty>
+              No keys found.{' '}
+              {isPattern(search) && search.includes('[') && (
+                <a href={linkTo('keys', { search: searchForPrefix(search) })}>
+                  Search for this text as a prefix
+                </a>
+              )}
+            </Empty>
+          )}
           {keys.length > 0 && (
             <KeyTree
-              key={`${changes} ${prefix}`}
+              key={`${scans} ${search}`}
               keys={keys}
+              search={search}
+              changes={changes}
               prefix={prefix}
               selected={chosen}
               isComplete={found.cursor === null}
@@ -151,15 +152,16 @@ export function KeysPage(): VNode {
 }
 
 /**
- * Scans for keys, and starts over when `prefix` or the counter `changes` gets a new value. The returned function loads
+ * Scans for keys, and starts over when `search` or the counter `scans` gets a new value. The returned function loads
  * more keys.
  */
-function useScan(prefix: string, changes: number): [Found, () => void] {
+function useScan(search: string, scans: number): [Found, () => void] {
   const [found, setFound] = useState(NOTHING);
   const newest = useRef(0);
   const scan = async (from: Found): Promise<void> => {
     const own = ++newest.current;
     const names = new Map(from.names);
+    const { prefix, matches } = searchOf(search);
     let { cursor } = from;
     let problem = '';
     setFound({ ...from, isBusy: true });
@@ -172,14 +174,18 @@ function useScan(prefix: string, changes: number): [Found, () => void] {
         own === newest.current;
         i++
       ) {
+        const count = String(
+          isPattern(search) && names.size - from.names.size < i * 100 ? SPARSE_PAGE_KEYS : PAGE_KEYS,
+        );
         const page: ScanPage = await get(
-          `keys?${new URLSearchParams({ prefix, count: String(PAGE_KEYS), ...(cursor && { cursor }) })}`,
+          `keys?${new URLSearchParams({ prefix, count, ...(cursor && { cursor }) })}`,
         );
         for (const { key, keyBase64 = '' } of page.keys) {
           const bytes = key === undefined ? bytesOfBase64(keyBase64) : bytesOfText(key);
-          names.set(base64UrlOf(bytes), printable(bytes).slice(0, NAME_LENGTH_MAX));
+          if (matches(bytes)) names.set(base64UrlOf(bytes), printable(bytes).slice(0, NAME_LENGTH_MAX));
         }
         cursor = page.cursor;
+        if (own === newest.current) setFound({ names: new Map(names), cursor, isBusy: true, problem });
       }
     } catch (error) {
       problem = messageOf(error);
@@ -189,6 +195,6 @@ function useScan(prefix: string, changes: number): [Found, () => void] {
   useEffect(() => {
     void scan(NOTHING);
     return () => void newest.current++;
-  }, [prefix, changes]);
+  }, [search, scans]);
   return [found, () => void scan(found)];
 }

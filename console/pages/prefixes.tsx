@@ -4,6 +4,7 @@ import type { VNode } from 'preact';
 import { may, type ResponseOf } from '../data/api.js';
 import { bytesOfBase64, printable, textOf } from '../data/bytes.js';
 import { compact, count, duration, percent, size, sum } from '../data/format.js';
+import { searchForPrefix } from '../data/key-pattern.js';
 import { useFollowed } from '../data/live.js';
 import { linkTo } from '../data/place.js';
 import { Card, Loaded, Meter, Notice } from '../parts/basics.js';
@@ -18,7 +19,7 @@ function nameOf({ prefix, isHidden }: Prefixes['prefixes'][number]): VNode {
   const text = textOf(bytes);
   if (text === null || !may('get')) return <span class="code clipped">{printable(bytes)}</span>;
   return (
-    <a class="code clipped" href={linkTo('keys', { prefix: text })}>
+    <a class="code clipped" href={linkTo('keys', { search: searchForPrefix(text) })}>
       {printable(bytes)}
     </a>
   );

@@ -2,13 +2,15 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 
-import { messageOf } from '../data/api.js';
+import { Conflict, messageOf } from '../data/api.js';
 import { Cell, useCell } from '../data/cell.js';
 import { sentence } from '../data/format.js';
 import { refresh } from '../data/live.js';
 import { Notice, type Tone } from './basics.js';
 
 const TOAST_MS = 6_000;
+
+type ValueOf = (name: string) => string;
 
 export interface Field {
   readonly name: string;
@@ -18,6 +20,8 @@ export interface Field {
   readonly type?: 'password' | 'number' | 'lines';
   readonly options?: readonly { readonly value: string; readonly label: string }[];
   readonly isOptional?: boolean;
+  /** Called when another one of `options` is chosen. */
+  readonly onChange?: (valueOf: ValueOf) => void;
 }
 
 export interface Question {
@@ -27,8 +31,12 @@ export interface Question {
   /** The confirm button's label. Without it, the dialog only displays information. */
   readonly confirm?: string;
   readonly isDangerous?: boolean;
-  /** Resolves to a success message (which may be empty) or to the next dialog. If it rejects, the dialog stays open and shows the error. */
-  readonly run?: (valueOf: (name: string) => string) => Promise<string | Question>;
+  readonly isWide?: boolean;
+  /**
+   * Resolves to a success message (which may be empty) or to the next dialog. If it rejects, the dialog stays open and
+   * shows the error. After a `Conflict`, the dialog offers to run it with `isForced`.
+   */
+  readonly run?: (valueOf: ValueOf, isForced: boolean) => Promise<string | Question>;
 }
 
 const open = new Cell<{ readonly question: Question; readonly number: number } | null>(null);
@@ -76,30 +84,36 @@ export function Overlays(): VNode {
 }
 
 function Dialog({
-  question: { title, body, fields = [], confirm, isDangerous, run },
+  question: { title, body, fields = [], confirm, isDangerous, isWide, run },
 }: {
   question: Question;
 }): VNode {
   const element = useRef<HTMLDialogElement>(null);
   const [problem, setProblem] = useState('');
+  const [isConflict, setConflict] = useState(false);
   const [isBusy, setBusy] = useState(false);
   useLayoutEffect(() => {
     const dialog = element.current;
     dialog?.showModal();
     return () => dialog?.close(); // restores the focus
   }, []);
-  const submit = (event: SubmitEvent): void => {
-    event.preventDefault();
-    const values = new FormData(event.target as HTMLFormElement);
+  const submit = (form: HTMLFormElement | null, isForced: boolean): void => {
+    if (run === undefined) return;
     setBusy(true);
-    run?.((name) => String(values.get(name) ?? '')).then(conclude, (error: unknown) => {
+    run(valuesOf(form), isForced).then(conclude, (error: unknown) => {
       setProblem(sentence(messageOf(error)));
+      setConflict(error instanceof Conflict);
       setBusy(false);
     });
   };
   return (
-    <dialog ref={element} aria-labelledby="question" onCancel={closeDialog}>
-      <form onSubmit={submit}>
+    <dialog ref={element} class={isWide ? 'large' : ''} aria-labelledby="question" onCancel={closeDialog}>
+      <form
+        onSubmit={(event) => {
+          event.preventDefault();
+          submit(event.currentTarget, false);
+        }}
+      >
         <h2 id="question">{title}</h2>
         {body}
         {fields.map((field) => (
@@ -110,6 +124,15 @@ function Dialog({
           <button type="button" onClick={closeDialog} autofocus={fields.length === 0}>
             {confirm ? 'Cancel' : 'Close'}
           </button>
+          {isConflict && (
+            <button
+              type="button"
+              disabled={isBusy}
+              onClick={({ currentTarget }) => submit(currentTarget.form, true)}
+            >
+              Overwrite their change
+            </button>
+          )}
           {confirm && (
             <button class={isDangerous ? 'primary danger' : 'primary'} disabled={isBusy}>
               {isBusy ? 'Working…' : confirm}
@@ -121,15 +144,24 @@ function Dialog({
   );
 }
 
-function Input({ name, label, value = '', hint, type, options, isOptional = false }: Field): VNode {
+function valuesOf(form: HTMLFormElement | null): ValueOf {
+  const values = new FormData(form ?? undefined);
+  return (name) => String(values.get(name) ?? '');
+}
+
+function Input({ name, label, value = '', hint, type, options, isOptional = false, onChange }: Field): VNode {
   const common = { name, defaultValue: value, required: !isOptional, spellcheck: false };
   return (
     <label class="field">
       <span>{label}</span>
       {options ? (
-        <select name={name} required={!isOptional}>
+        <select
+          name={name}
+          required={!isOptional}
+          onChange={({ currentTarget }) => onChange?.(valuesOf(currentTarget.form))}
+        >
           {options.map((option) => (
-            <option key={option.value} value={option.value}>
+            <option key={option.value} value={option.value} selected={option.value === value}>
               {option.label}
             </option>
           ))}

@@ -80,7 +80,7 @@ async function shootHealthy(page: Page): Promise<void> {
     await show(page, id);
     await shoot(page, id);
   }
-  await show(page, 'keys', `?key=${Buffer.from('order:1001').toString('base64url')}&prefix=order`);
+  await show(page, 'keys', `?key=${Buffer.from('order:1001').toString('base64url')}&search=order*`);
   await page.getByText('SDK encoding').waitFor();
   await page.getByRole('link', { name: /^1001 string/ }).waitFor();
   await shoot(page, 'keys');

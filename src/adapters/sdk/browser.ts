@@ -1,11 +1,16 @@
-/** Decodes the SDK's values for display in the console. It uses only APIs that browsers have. */
-import { concatBytes } from '../../foundation/base/index.js';
+/** Decodes the SDK's values for the console, and stores its edits. It uses only APIs that browsers have. */
+import { concatBytes, equalBytes } from '../../foundation/base/index.js';
 import {
   decodeBareValue,
+  decodeEntry,
   decodeLatestEntry,
+  decodeShapes,
+  encodeEnvelope,
+  encodeShapes,
   EntryKind,
   INFLATED_BYTES_MAX,
 } from '../../foundation/cache-codec/index.js';
+import type { ValueFormat } from '../../foundation/ports/index.js';
 import { msgpackFormat, structuredFormat } from './portable-formats.js';
 
 export interface DecodedSdkValue {
@@ -32,6 +37,10 @@ const structured = structuredFormat({
   encode: (bytes) => btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join('')),
   decode: (text) => Uint8Array.from(atob(text), (character) => character.charCodeAt(0)),
 });
+const FORMATS = new Map([
+  ['structured', structured],
+  ['msgpack', msgpackFormat],
+]);
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** Decodes the complete stored bytes of a string key. Rejects if they are corrupt or truncated. */
@@ -55,8 +64,50 @@ function decodePayload(codec: string, payload: Uint8Array): unknown {
   if (codec === '' || codec === 'number') return decodeBareValue(payload);
   if (codec === 'string') return decoder.decode(payload);
   if (codec === 'json') return JSON.parse(decoder.decode(payload));
-  if (codec === 'structured') return structured.decode(payload);
-  return codec === 'msgpack' ? msgpackFormat.decode(payload) : payload;
+  const format = FORMATS.get(codec);
+  return format === undefined ? payload : format.decode(payload);
+}
+
+export interface SdkPayload {
+  /** The encoded value, after decompression. */
+  readonly bytes: Uint8Array;
+  /** Set for the codecs whose bytes aren't meant to be read as they are. */
+  readonly format: ValueFormat | undefined;
+  /**
+   * Returns the key's bytes with another payload and the same metadata, and rejects if the codec can't decode it. A
+   * string says why the payload can't be replaced.
+   */
+  readonly replace: ((payload: Uint8Array) => Promise<Uint8Array>) | string;
+}
+
+/** `stored` must be an envelope whose latest entry is a value. */
+export async function openSdkPayload(stored: Uint8Array): Promise<SdkPayload> {
+  const outer = decodeEntry(stored);
+  const [shape, otherShape] = decodeShapes(stored, outer);
+  const entry = shape?.entry ?? outer;
+  const wrap = (payload: Uint8Array): Uint8Array =>
+    shape === undefined
+      ? encodeEnvelope({ ...entry, payload })
+      : encodeShapes([{ ...shape, entry: { ...entry, payload } }]);
+  const replace = async (payload: Uint8Array): Promise<Uint8Array> => {
+    decodePayload(entry.codec, payload);
+    return wrap(entry.isCompressed ? await deflate(payload) : payload);
+  };
+  return {
+    bytes: entry.isCompressed ? await inflate(entry.payload) : entry.payload,
+    format: FORMATS.get(entry.codec),
+    replace:
+      otherShape !== undefined
+        ? 'two namespace versions have their own value, and they would disagree. Delete the key to load it again'
+        : equalBytes(wrap(entry.payload), stored)
+          ? replace
+          : 'its envelope has metadata that this release would lose',
+  };
+}
+
+async function deflate(bytes: Uint8Array): Promise<Uint8Array> {
+  const stream = new Blob([new Uint8Array(bytes)]).stream().pipeThrough(new CompressionStream('deflate-raw'));
+  return new Uint8Array(await new Response(stream).arrayBuffer());
 }
 
 async function inflate(bytes: Uint8Array): Promise<Uint8Array> {
