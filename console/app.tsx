@@ -4,15 +4,15 @@ import { useErrorBoundary, useLayoutEffect, useState } from 'preact/hooks';
 
 import { logOut, may, messageOf, session } from './data/api.js';
 import { useCell } from './data/cell.js';
-import { sentence } from './data/format.js';
-import { streamProblem, useFollowed, type Load } from './data/live.js';
-import { useOutage } from './data/outage.js';
+import { useHealth } from './data/health.js';
+import { useFollowed, type Load } from './data/live.js';
 import { goTo, linkTo, usePlace } from './data/place.js';
 import { toggleTheme } from './data/theme.js';
 import { LoginPage } from './pages/login.js';
 import { PAGES, type Page } from './pages/page-list.js';
-import { Facts, Marked, Notice } from './parts/basics.js';
+import { Facts, Notice } from './parts/basics.js';
 import { ask, closeDialog, Overlays } from './parts/dialog.js';
+import { HealthBanner, HealthLight } from './parts/health.js';
 import { Icon } from './parts/icon.js';
 
 export function App(): VNode | null {
@@ -29,10 +29,9 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
   const pages = PAGES.filter(({ permission }) => permission === undefined || may(permission));
   const place = usePlace();
   const page = pages.find(({ id }) => id === place.page) ?? (pages[0] as Page);
-  const problem = useCell(streamProblem);
   // Subscribe to the cluster's load on every page, so that charts have no gaps and a failed node is noticed.
   const load = useFollowed<Load>(may('quorate|metrics') ? 'load' : null);
-  const outage = useOutage();
+  const health = useHealth();
   const [isMenuOpen, setMenuOpen] = useState(false);
   useLayoutEffect(() => listenToKeys(pages), []);
   useLayoutEffect(() => closeDialog, []);
@@ -63,14 +62,10 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
           ))}
         </nav>
       </aside>
-      <main>
+      <main class={health.state === 'disconnected' ? 'stale' : ''}>
         <header>
           <h1>{page.title}</h1>
-          {load.data && (
-            <span class={problem || outage ? 'pulse bad' : 'pulse good'}>
-              {problem ? 'Not connected' : `Live from node ${node}`}
-            </span>
-          )}
+          {may('quorate|status') && <HealthLight health={health} node={node} />}
           <button
             class="quiet"
             title="Keyboard shortcuts"
@@ -86,20 +81,7 @@ function Frame({ user, node }: { user: string; node: number }): VNode {
             <Icon name="leave" /> {user}
           </button>
         </header>
-        {problem && (
-          <Notice tone="bad">
-            {sentence(problem)}. This is the last known state. The console will keep reconnecting. You can
-            also open the console on any other node.
-          </Notice>
-        )}
-        {outage && (
-          <Notice tone="bad">
-            <b>{outage.headline}</b>
-            <p>
-              {sentence(outage.effect)}. <Marked text={sentence(outage.next)} />.
-            </p>
-          </Notice>
-        )}
+        <HealthBanner health={health} isAlwaysShown={page.id === 'overview'} />
         <Guarded key={page.id} page={page} />
       </main>
       <Overlays />

@@ -14,7 +14,10 @@ const SAMPLES_MAX = 150;
 const GAP_MS_MAX = 30_000;
 /** The stream counts as dead after this much silence. The node sends a keepalive at least every ten seconds. */
 const SILENCE_MS_MAX = 25_000;
-const RETRY_MS_MAX = 10_000;
+/** A stream may be silent just because nothing has changed. So after this much silence, the node is asked for a sign of life. */
+const QUIET_MS = 2_500;
+const PROBE_MS_MAX = 3_000;
+const RETRY_MS_MAX = 4_000;
 
 export interface Rates {
   readonly requestsPerSecond: number;
@@ -110,12 +113,19 @@ async function follow(): Promise<void> {
   const own = (stream = new AbortController());
   let isSilent = false;
   let watchdog = 0;
+  let heardAtMs = 0;
+  const probe = async (): Promise<void> => {
+    const beforeMs = heardAtMs;
+    const isAlive = performance.now() - heardAtMs < SILENCE_MS_MAX && (await nodeResponds());
+    if (heardAtMs !== beforeMs || own.signal.aborted) return;
+    isSilent = !isAlive;
+    if (isSilent) own.abort();
+    else watchdog = setTimeout(() => void probe(), QUIET_MS);
+  };
   const expectMore = (): void => {
+    heardAtMs = performance.now();
     clearTimeout(watchdog);
-    watchdog = setTimeout(() => {
-      isSilent = true;
-      own.abort();
-    }, SILENCE_MS_MAX);
+    watchdog = setTimeout(() => void probe(), QUIET_MS);
   };
   const query = new URLSearchParams([...followed.keys()].map((name) => ['follow', name]));
   query.set('history', String(Date.now() - loadAtMs > GAP_MS_MAX || !followed.get('load')?.cell.value.data));
@@ -128,8 +138,16 @@ async function follow(): Promise<void> {
   }
   clearTimeout(watchdog);
   if (own.signal.aborted && !isSilent) return;
+  own.abort();
   streamProblem.value = problem;
   refresh(Math.min(RETRY_MS_MAX, 500 * 2 ** failures++));
+}
+
+function nodeResponds(): Promise<boolean> {
+  return fetch('healthz', { cache: 'no-store', signal: AbortSignal.timeout(PROBE_MS_MAX) }).then(
+    () => true,
+    () => false,
+  );
 }
 
 async function readEvents({ body }: Response, onBytes: () => void): Promise<void> {

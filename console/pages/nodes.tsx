@@ -3,8 +3,9 @@ import type { VNode } from 'preact';
 
 import { shardCounterOf } from '../../src/operations/health.js';
 import type { NodeInfo } from '../../src/foundation/ports/index.js';
+import { useCell } from '../data/cell.js';
 import { compact, count, latency, NONE, size, whole, wholePercent } from '../data/format.js';
-import { useCluster, useLoad, type NodeLoad } from '../data/live.js';
+import { streamProblem, useCluster, useLoad, type NodeLoad } from '../data/live.js';
 import { goTo, linkTo, usePlace } from '../data/place.js';
 import { Badge, Card, Loaded, NodeChip, type Tone } from '../parts/basics.js';
 import { PlanButton } from '../parts/plans.js';
@@ -13,6 +14,13 @@ import { CpuMeter, MemoryMeter } from '../parts/usage.js';
 
 /** In larger clusters, each node is drawn as a small square. */
 const TILES_MAX = 24;
+
+const TONES: Readonly<Record<string, Tone>> = {
+  up: 'good',
+  unreachable: 'warning',
+  down: 'bad',
+  unknown: 'plain',
+};
 
 interface Row extends NodeInfo {
   readonly load: NodeLoad | undefined;
@@ -92,6 +100,7 @@ const COLUMNS: readonly Column<Row>[] = [
 export function NodesPage(): VNode {
   const cluster = useCluster();
   const { data: load } = useLoad();
+  const isStale = useCell(streamProblem) !== '';
   const chosen = Number(usePlace().parameters.get('node'));
   const loads = new Map(load?.nodes.map((node) => [node.id, node]));
   const silent = new Map(load?.silent.map(({ id, message }) => [id, message]));
@@ -103,15 +112,8 @@ export function NodesPage(): VNode {
         const rows = nodes
           .filter(({ state }) => state !== 'removed')
           .map((node): Row => {
-            const condition = !node.isAlive ? 'down' : silent.has(node.id) ? 'unreachable' : node.state;
-            const tone =
-              condition === 'down'
-                ? 'bad'
-                : condition === 'up'
-                  ? 'good'
-                  : condition === 'unreachable'
-                    ? 'warning'
-                    : 'busy';
+            const known = !node.isAlive ? 'down' : silent.has(node.id) ? 'unreachable' : node.state;
+            const condition = isStale && known === 'up' ? 'unknown' : known;
             return {
               ...node,
               ...countsOf(node.id),
@@ -119,7 +121,7 @@ export function NodesPage(): VNode {
               load: loads.get(node.id),
               isCoordinator: node.id === coordinator,
               condition,
-              tone,
+              tone: TONES[condition] ?? 'busy',
               whySilent: silent.get(node.id),
             };
           });
@@ -173,9 +175,15 @@ function Zones({ rows }: { rows: readonly Row[] }): VNode {
           key={zone}
           title={zone}
           actions={
-            <span class="muted">
-              {members.filter(({ isAlive }) => isAlive).length} of {members.length} up
-            </span>
+            members.every(({ condition }) => condition !== 'unknown') && (
+              <span class="muted">
+                {
+                  members.filter(({ condition }) => condition !== 'down' && condition !== 'unreachable')
+                    .length
+                }{' '}
+                of {members.length} up
+              </span>
+            )
           }
         >
           {rows.length <= TILES_MAX ? (

@@ -1,37 +1,20 @@
-/** The start page: cluster health, current load, and suggested fixes for any problems. */
+/** The start page: the current load, and suggested fixes for any problems. */
 import type { ComponentChildren, VNode } from 'preact';
-import { useState } from 'preact/hooks';
+import { useEffect, useRef } from 'preact/hooks';
 
 import type { Finding } from '../../src/operations/findings/finding.js';
-import type { Verdict } from '../../src/operations/verdict.js';
-import { isOver } from '../../src/operations/plans.js';
-import { shardsWithSlots } from '../../src/operations/health.js';
 import { describeLimit } from '../../src/operations/limit-text.js';
-import { may, type ResponseOf } from '../data/api.js';
+import type { ResponseOf } from '../data/api.js';
 import { useCell } from '../data/cell.js';
 import { compact, count, latency, NONE, percent, sentence, size, sum, wholePercent } from '../data/format.js';
-import { streamProblem, useCluster, useFollowed, useLoad, type Followed, type Load } from '../data/live.js';
+import { isCheckRequested, useDoctor } from '../data/health.js';
+import { useCluster, useFollowed, useLoad, type Load } from '../data/live.js';
 import { useOutage } from '../data/outage.js';
-import { linkTo } from '../data/place.js';
-import { Badge, Card, Empty, Loaded, Marked, Meter, Notice, type Tone } from '../parts/basics.js';
+import { linkTo, usePlace } from '../data/place.js';
+import { Badge, Card, Empty, Loaded, Marked, Meter, type Tone } from '../parts/basics.js';
 import { CpuMeter, MemoryMeter, memoryShareOf } from '../parts/usage.js';
 import { Charts } from './overview-charts.js';
 
-/**
- * The checks of `quorate doctor` read all metrics of every node, so with more nodes than this they only run on request.
- */
-const DOCTOR_NODES_MAX = 50;
-const PROBLEMS_SHOWN_MAX = 4;
-
-/** The response of `/v1/doctor`. */
-type Examination = Verdict & { readonly findings: readonly Finding[] };
-
-const HEALTH_TONES: Readonly<Record<Verdict['health'], Tone>> = {
-  healthy: 'good',
-  unknown: 'warning',
-  degraded: 'warning',
-  failing: 'bad',
-};
 const SEVERITY_TONES: Readonly<Record<Finding['severity'], Tone>> = {
   problem: 'bad',
   unknown: 'warning',
@@ -39,97 +22,41 @@ const SEVERITY_TONES: Readonly<Record<Finding['severity'], Tone>> = {
 };
 
 export function OverviewPage(): VNode {
-  const load = useLoad();
-  const [isAsked, setAsked] = useState(false);
-  const nodeCount = (load.data?.nodes.length ?? 0) + (load.data?.silent.length ?? 0);
-  const isLarge = nodeCount > DOCTOR_NODES_MAX;
-  const whyUnchecked = !may('quorate|metrics')
-    ? 'the checks need the permission +quorate|metrics'
-    : isLarge && !isAsked
-      ? 'in a cluster of this size, the checks run only on request'
-      : '';
-  const doctor = useFollowed<Examination>(whyUnchecked === '' && nodeCount > 0 ? 'doctor' : null);
-  const toggle = isLarge && (
-    <button onClick={() => setAsked(!isAsked)}>{isAsked ? 'Stop' : 'Check all nodes'}</button>
-  );
   return (
-    <>
-      <Health doctor={doctor} whyUnchecked={whyUnchecked || (load.error?.message ?? '')} />
-      <Loaded from={load}>
-        {(data) => (
-          <>
-            {data.silent.length > 0 && (
-              <p class="muted">
-                These figures cover only {data.nodes.length} of{' '}
-                {count(data.nodes.length + data.silent.length, 'node')}.
-              </p>
-            )}
-            <Figures load={data} />
-            <FirstLimit />
-            <Charts load={data} />
-            <div class="columns">
-              <Doctor doctor={doctor} whyUnchecked={whyUnchecked} toggle={toggle} />
-              <Advice />
-            </div>
-          </>
-        )}
-      </Loaded>
-    </>
+    <Loaded from={useLoad()}>
+      {(data) => (
+        <>
+          {data.silent.length > 0 && (
+            <p class="muted">
+              These figures cover only {data.nodes.length} of{' '}
+              {count(data.nodes.length + data.silent.length, 'node')}.
+            </p>
+          )}
+          <Figures load={data} />
+          <FirstLimit />
+          <Charts load={data} />
+          <Findings />
+        </>
+      )}
+    </Loaded>
   );
 }
 
-interface DoctorProps {
-  readonly doctor: Followed<Examination>;
-  /** Why the doctor doesn't run, or an empty string if it does. */
-  readonly whyUnchecked: string;
-}
-
-function Health({ doctor, whyUnchecked }: DoctorProps): VNode | null {
-  const { data: cluster, error } = useCluster();
-  const outage = useOutage();
-  const silent = useLoad().data?.silent.map(({ id }) => id) ?? [];
-  const isStale = useCell(streamProblem) !== '';
-  if (outage !== null) return null; // `Frame` already shows the outage
-  if (cluster === undefined && error === undefined) return null;
-  const members = cluster?.nodes.filter(({ state }) => state !== 'removed') ?? [];
-  const upCount = members.filter(({ id, isAlive }) => isAlive && !silent.includes(id)).length;
-  const plans = cluster?.plans.filter((plan) => !isOver(plan)) ?? [];
-  const whyUnknown = whyUnchecked || (doctor.error?.message ?? '');
-  // The verdict is refreshed less often than the nodes, and takes longer while one of them hangs.
-  const isOutdated = doctor.data?.health === 'healthy' && (upCount < members.length || error !== undefined);
-  const verdict = whyUnknown === '' && !isOutdated ? doctor.data : undefined;
-  const problems = verdict?.findings.filter(({ severity }) => severity !== 'notice') ?? [];
-  const [tone, headline]: [Tone, string] = isStale
-    ? ['warning', 'Last known state']
-    : whyUnknown !== ''
-      ? ['warning', `Health unknown: ${whyUnknown}`]
-      : verdict === undefined
-        ? ['plain', 'Checking the cluster…']
-        : [HEALTH_TONES[verdict.health], verdict.headline];
+/** The health banner links here. */
+function Findings(): VNode {
+  const element = useRef<HTMLDivElement>(null);
+  const isWanted = usePlace().parameters.get('show') === 'doctor';
+  useEffect(() => {
+    if (!isWanted) return;
+    element.current?.scrollIntoView();
+    // Without the parameter, the same link works again.
+    location.replace(linkTo('overview'));
+  }, [isWanted]);
   return (
-    <Notice tone={tone}>
-      <div class="headline">
-        <b>{headline}</b>
-        {cluster && !error && (
-          <>
-            <a href={linkTo('nodes')}>
-              {upCount} of {count(members.length, 'node')} up
-            </a>
-            <a href={linkTo('shards')}>
-              {count(shardsWithSlots(cluster).length, 'shard')} × {count(cluster.replicas, 'replica')}
-            </a>
-            {plans.length > 0 && <a href={linkTo('moves')}>{count(plans.length, 'plan')} in progress</a>}
-          </>
-        )}
-      </div>
-      {cluster?.readOnly && <p>Clients can't write because the cluster is read-only: {cluster.readOnly}</p>}
-      {problems.slice(0, PROBLEMS_SHOWN_MAX).map(({ what }) => (
-        <p key={what}>
-          <Marked text={sentence(what)} />
-        </p>
-      ))}
-      {problems.length > PROBLEMS_SHOWN_MAX && <p>… and {problems.length - PROBLEMS_SHOWN_MAX} more</p>}
-    </Notice>
+    <div ref={element} class="columns findings">
+      <Doctor />
+      <Advice />
+    </div>
   );
 }
 
@@ -230,7 +157,14 @@ function Figure({
   );
 }
 
-function Doctor({ doctor, whyUnchecked, toggle }: DoctorProps & { toggle: ComponentChildren }): VNode {
+function Doctor(): VNode {
+  const { doctor, whyUnchecked, isLarge } = useDoctor();
+  const isRequested = useCell(isCheckRequested);
+  const toggle = isLarge && (
+    <button onClick={() => (isCheckRequested.value = !isRequested)}>
+      {isRequested ? 'Stop' : 'Check all nodes'}
+    </button>
+  );
   const { data: advised } = useFollowed<ResponseOf<'advice'>>('advice');
   const isAdvice = ({ kind }: Finding): boolean =>
     advised?.advice.some((item) => item.kind === kind) === true;

@@ -4,6 +4,7 @@ import type { VNode } from 'preact';
 import { administer, may, type ResponseOf } from '../data/api.js';
 import { sentence } from '../data/format.js';
 import { useFollowed } from '../data/live.js';
+import { usePlace } from '../data/place.js';
 import { withUnit } from '../data/setting-units.js';
 import { Badge, Card, Facts, Loaded, Notice } from '../parts/basics.js';
 import { ask } from '../parts/dialog.js';
@@ -85,11 +86,14 @@ function SettingActions({
 }
 
 function Settings(): VNode {
+  const words = usePlace().parameters.get('filter') ?? '';
   return (
     <Card title="Cluster settings" hint="Changes take effect on all nodes without a restart.">
       <Loaded from={useFollowed<ResponseOf<'config'>>('config/list')}>
         {({ settings }) => (
           <Table
+            key={words}
+            initialWords={words}
             rows={settings}
             keyOf={({ name }) => name}
             empty="There are no settings."

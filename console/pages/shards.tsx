@@ -6,8 +6,9 @@ import { isMoveFinished, isOver } from '../../src/operations/plans.js';
 import { findWeakShards, shardsWithSlots } from '../../src/operations/health.js';
 import type { ClusterResponse, ShardInfo } from '../../src/foundation/ports/index.js';
 import { administer, may } from '../data/api.js';
+import { useCell } from '../data/cell.js';
 import { count, size, whole } from '../data/format.js';
-import { useCluster, useLoad, type Load } from '../data/live.js';
+import { streamProblem, useCluster, useLoad, type Load } from '../data/live.js';
 import { linkTo, usePlace } from '../data/place.js';
 import { colorOfNode } from '../data/theme.js';
 import { Badge, Card, Facts, Loaded, NodeChip, type Tone } from '../parts/basics.js';
@@ -30,10 +31,19 @@ const linkOf = ({ id }: Row): string => linkTo('shards', { shard: String(id) });
 export function ShardsPage(): VNode {
   const { data: load } = useLoad();
   const chosen = usePlace().parameters.get('shard');
+  const followed = useCluster();
+  const isStale = useCell(streamProblem) !== '' || followed.error !== undefined;
+  const silent = new Set(load?.silent.map(({ id }) => id));
   return (
-    <Loaded from={useCluster()}>
-      {(cluster) => {
-        const rows = rowsOf(cluster, load);
+    <Loaded from={followed}>
+      {(reported) => {
+        // The coordinator takes a few seconds to notice a failure, and without a quorum it never does.
+        const nodes = reported.nodes.map((node) => ({
+          ...node,
+          isAlive: node.isAlive && !silent.has(node.id),
+        }));
+        const cluster = { ...reported, nodes };
+        const rows = rowsOf(cluster, load, isStale);
         const shard = rows.find(({ id }) => String(id) === chosen);
         const down = new Set(cluster.nodes.filter(({ isAlive }) => !isAlive).map(({ id }) => id));
         const replicasOf = ({ replicas }: Row): VNode[] =>
@@ -108,7 +118,7 @@ export function ShardsPage(): VNode {
   );
 }
 
-function rowsOf(cluster: ClusterResponse, load: Load | undefined): Row[] {
+function rowsOf(cluster: ClusterResponse, load: Load | undefined, isStale: boolean): Row[] {
   const { lost, leaderless, short } = findWeakShards(cluster);
   const sizes = new Map(load?.shards.map((shard) => [shard.shard, shard]));
   const states = new Map<number, [string, Tone]>();
@@ -129,7 +139,7 @@ function rowsOf(cluster: ClusterResponse, load: Load | undefined): Row[] {
   for (const { id } of leaderless) states.set(id, ['no leader', 'bad']);
   for (const { id } of lost) states.set(id, ['no quorum', 'bad']);
   return cluster.shards.map((shard) => {
-    const [condition, tone] = states.get(shard.id) ?? ['healthy', 'good'];
+    const [condition, tone] = states.get(shard.id) ?? (isStale ? ['unknown', 'plain'] : ['up', 'good']);
     return { ...shard, size: sizes.get(shard.id), condition, tone };
   });
 }

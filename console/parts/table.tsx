@@ -23,11 +23,21 @@ interface Props<T> {
   readonly empty: string;
   /** The filter field's label. Without it, the table has no filter. */
   readonly filter?: string;
+  /** What the filter field contains at first. A row must have all its words, and `|` separates alternatives in a word. */
+  readonly initialWords?: string;
   readonly pageRows?: number;
 }
 
-export function Table<T>({ rows, columns, keyOf, empty, filter, pageRows = 50 }: Props<T>): VNode {
-  const [words, setWords] = useState('');
+export function Table<T>({
+  rows,
+  columns,
+  keyOf,
+  empty,
+  filter,
+  initialWords = '',
+  pageRows = 50,
+}: Props<T>): VNode {
+  const [words, setWords] = useState(initialWords);
   const [order, setOrder] = useState({ title: '', sign: 1 });
   const [wantedPage, setPage] = useState(0);
   const wanted = words.toLowerCase().split(' ');
@@ -39,7 +49,7 @@ export function Table<T>({ rows, columns, keyOf, empty, filter, pageRows = 50 }:
             .map(({ value, format }) => (format ? '' : value?.(row)))
             .join(' ')
             .toLowerCase();
-    return wanted.every((word) => text.includes(word));
+    return wanted.every((word) => word.split('|').some((alternative) => text.includes(alternative)));
   });
   const sortedBy = columns.find(({ title }) => title === order.title)?.value;
   if (sortedBy) found.sort((a, b) => order.sign * compare(sortedBy(a) ?? -1, sortedBy(b) ?? -1));
