@@ -159,7 +159,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     expect([await count('main img, main script'), await page.title()]).toEqual([0, 'Keys · Quorate']);
   });
 
-  it('shows the beginning of 8 MiB of bytes, and downloads all', async () => {
+  it('shows the first part of 8 MiB of bytes, and downloads all', async () => {
     const value = Buffer.concat([Buffer.from([0xff, 0, 0x41]), seededBytes(LARGE_BYTES - 3)]);
     await api.call('putKey', { key: 'Li4', keyEncoding: 'base64url', body: value });
     await page.getByRole('searchbox').fill('..');
@@ -202,7 +202,7 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
   });
 
   it("decodes the SDK's values, and lists the SDK client by name", async () => {
-    await api.call('call', { body: { command: 'SET', argsBase64: ['c2RrOmJhZA==', '/1H///8='] } });
+    await api.call('call', { body: { command: 'SET', argsBase64: ['c2RrOmJhZA==', '/1ESBGpzb24y/w=='] } });
     await api.call('configSet', { body: { name: 'metrics.prefixes', value: 'sdk:' } });
     const cache = await connectSdk({ endpoints: [nodes[0]?.grpc ?? ''], name: 'checkout' });
     try {

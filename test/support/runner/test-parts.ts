@@ -32,6 +32,7 @@ const SLOW_TOOLS = {
   'integration/chaos/timeline': 'integration/http/console-smoke',
   'integration/clients/sdk-package': 'integration/clients/package-smoke',
   'integration/http/console': 'integration/http/console-smoke',
+  'integration/http/console-keys': 'unit/console/values',
   'integration/kubernetes/chart-api-server': 'integration/kubernetes/chart',
   'integration/kubernetes/lifecycle': 'sim/orchestrators/scale-down',
   'integration/kubernetes/recovery': 'sim/orchestrators/lost-volume',
