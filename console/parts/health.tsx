@@ -70,7 +70,9 @@ export function HealthBanner({
         <b>{headline}</b>
         {cluster && !error && state !== 'disconnected' && <Counts cluster={cluster} load={load} />}
       </div>
-      {cluster?.readOnly && <p>Clients can't write because the cluster is read-only: {cluster.readOnly}</p>}
+      {cluster?.readOnly && !problems.some(({ kind }) => kind === 'read_only') && (
+        <p>Clients can't write because the cluster is read-only: {cluster.readOnly}</p>
+      )}
       {problems.slice(0, PROBLEMS_SHOWN_MAX).map(({ what, next, kind, commands = [] }) => (
         <p key={what} class="problem">
           <Marked text={sentence(what)} />. <b>Next:</b> <Marked text={next} />

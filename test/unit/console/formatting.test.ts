@@ -109,3 +109,11 @@ it('shows every numeric setting with its exact value and a unit', () => {
     withUnit('moves.bytesPerSecondMax', '64kb'),
   ]).toEqual(['5 min', '90,500 ms', 'off', '1,536 MiB', '64 KiB/s']);
 });
+
+it('shows every setting in a form that can be typed back', () => {
+  // This one is a progress report that is shown as the local time of day, and not meant to be typed.
+  const settings = Object.entries(CLUSTER_SETTINGS).filter(([name]) => name !== 'readOnly.copiedUpTo');
+  for (const [name, { read }] of settings)
+    for (const value of ['1', '3', '4000', '90500', '300000', '16777216', '1610612736'])
+      if (read(value) !== null) expect(read(withUnit(name, value)), `${name} ${value}`).toEqual(read(value));
+});
