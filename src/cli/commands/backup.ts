@@ -266,7 +266,7 @@ function readKeyFile(file: string | undefined): string | null {
   } catch (error) {
     throw QuorateError.is(error) ? new QuorateError(error.code, error.message, { next: MAKE_KEY }) : error;
   }
-  if (secret.length >= SECRET_LENGTH_MIN) return secret;
+  if (secret.length >= SECRET_LENGTH_MIN && secret.trim() !== '') return secret;
   const what = `the key in ${file} must be text with at least ${SECRET_LENGTH_MIN} characters`;
   throw new QuorateError('INVALID_ARGUMENT', what, { next: MAKE_KEY });
 }

@@ -322,29 +322,28 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     // memory, or leave too little for a shard that needs to grow.
     for (const group of groups) next.set(group, Math.min(written(group), targets.get(group) ?? Infinity));
   }
-  for (const [node, groups] of onNode) {
-    let sum = 0;
-    for (const group of groups) {
-      const use = uses.get(group);
-      const most = Math.max(present(group), next.get(group) ?? 0);
-      sum += use === undefined ? most : Math.max(most, d.budgetOf(use), d.useOf(use));
-    }
-    taken.set(node, sum);
-  }
+  const takenBy = (group: GroupId): number => {
+    const use = uses.get(group);
+    const most = Math.max(present(group), next.get(group) ?? 0);
+    return use === undefined ? most : Math.max(most, d.budgetOf(use), d.useOf(use));
+  };
+  for (const [node, groups] of onNode) taken.set(node, sumOf(groups.map(takenBy)));
   const pressureOf = ({ id }: MetaShard): number => Number(isUnderPressure(uses.get(id)));
   for (const { id: group, replicas } of [...shards].sort((a, b) => pressureOf(b) - pressureOf(a))) {
     const [target, now, stepMin] = [targets.get(group) ?? 0, present(group), stepMinOf(group)];
     if (now === 0 || target <= now + stepMin) continue;
+    // What the shard holds beyond its share is already counted.
+    const counted = takenBy(group) - now;
     let room = target - now;
     for (const { node } of replicas) {
       const limit = limitOn(limits, node, d);
       if (limit === 0) continue;
       const isKnown = limit !== null && settledNodes.has(node);
-      room = isKnown ? Math.min(room, limit - (taken.get(node) ?? 0)) : 0;
+      room = isKnown ? Math.min(room, counted + limit - (taken.get(node) ?? 0)) : 0;
     }
     if (room < stepMin) continue;
     next.set(group, Math.floor(now + room));
-    for (const { node } of replicas) taken.set(node, (taken.get(node) ?? 0) + room);
+    for (const { node } of replicas) taken.set(node, (taken.get(node) ?? 0) + Math.max(0, room - counted));
   }
   return next;
 }

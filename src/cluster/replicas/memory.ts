@@ -37,7 +37,7 @@ import {
 } from '../coordinator/index.js';
 import { NO_REPLY, type Replica, type Machine, type PossibleBudget } from '../../replication/group/index.js';
 import type { Host } from '../../replication/host/index.js';
-import { encodeSetBudget, type Kv, type LeaseAmount } from '../../shard/kv/index.js';
+import { encodeSetBudget, SCRIPT_OVERDRAFT_BYTES, type Kv, type LeaseAmount } from '../../shard/kv/index.js';
 import { chargeLimit, itemsLimit, SHARED_ARENAS, type EvictionPolicy } from '../../shard/store/index.js';
 import {
   isRetired,
@@ -64,6 +64,11 @@ const RETRY_MS = 2000;
 const LEASE_RATIO = 1 / 2;
 /** An index that has stopped building for lack of memory asks for this multiple of its shard's data. */
 const INDEX_GROWTH_RATIO = 1.25;
+
+/** A restore may exceed the nodes' limits by this part, because the backup may fill them exactly, and shares follow only in steps. */
+const RESTORE_EXCESS_RATIO = 1 / 32;
+/** The same if less than this part of the data can be evicted. Such shards can exceed their budgets by 1/16, and so can their backups. */
+const PROTECTED_EXCESS_RATIO = 1 / 10;
 
 /**
  * The memory available for key tables according to the node's own settings. With `--processes`, each process's settings
@@ -103,7 +108,7 @@ export class Memory {
   private limitsSentAtMs: MonoMs = -REPORT_MS;
   private reported = new Map<GroupId, MemoryRow>();
   private readonly demands = new WeakMap<Replica, MemoryDemand>();
-  /** When each shard last postponed evictions for a restore or a copy. */
+  /** When each shard last kept its keys for a restore or a copy. */
   private readonly postponedAtMs = new WeakMap<Replica, MonoMs>();
   private readonly lackOfMemoryCounts = new WeakMap<Replica, number>();
   /** The replicas that were serving leaders at the last poll. */
@@ -111,6 +116,9 @@ export class Memory {
   private polledAtMs: MonoMs = 0;
   private isMigratingSlots = false;
   private isCache = false;
+  /** What is added to each node's limits. Null unless the cluster is closed for a restore. */
+  private restoreExcess: { readonly ratio: number; readonly bytes: number } | null = null;
+  private restoreSettlesUntilMs: MonoMs = 0;
   private shardCount = 1;
   private leaseLimit: LeaseAmount | null = null;
   /**
@@ -124,7 +132,7 @@ export class Memory {
       state: () => deps.view.state,
       nodes: () => deps.view.map.nodes,
       leadsMeta: () => deps.host.replica(META_GROUP)?.serves === true,
-      effective: (limits) => this.effective(limits),
+      effective: (limits) => this.withRestoreExcess(this.effective(limits)),
       askUsage: deps.askUsage,
       proposeShares: deps.proposeShares,
     });
@@ -207,11 +215,8 @@ export class Memory {
   onMap(state: MetaState): void {
     const { evictionPolicy, memoryBytesMax, memoryItemsMax } = this.settings;
     this.settings = clusterSettingsOf(state);
-    // If a new limit were divided by older reports, a shard that has just grown would evict keys that fit.
-    if (this.settings.memoryBytesMax !== memoryBytesMax || this.settings.memoryItemsMax !== memoryItemsMax) {
-      this.reportedAtMs = -REPORT_MS;
-      this.allocator.waitForReports();
-    }
+    if (this.settings.memoryBytesMax !== memoryBytesMax || this.settings.memoryItemsMax !== memoryItemsMax)
+      this.onLimitChange();
     if (this.settings.evictionPolicy !== evictionPolicy) {
       this.deps.logger.info('eviction policy changed', { policy: this.settings.evictionPolicy });
       for (const replica of this.deps.host.all()) this.configure(replica.machine);
@@ -244,9 +249,53 @@ export class Memory {
     for (const replica of host.all()) this.setLimits(replica);
   }
 
+  /** If a new limit were divided by older reports, a shard that has just grown would evict keys that fit. */
+  private onLimitChange(): void {
+    this.reportedAtMs = -REPORT_MS;
+    this.allocator.waitForReports();
+  }
+
+  private updateRestoreExcess(): void {
+    if (!this.deps.isRestoring()) {
+      if (this.restoreExcess !== null) this.onLimitChange();
+      this.restoreExcess = null;
+      return;
+    }
+    this.restoreSettlesUntilMs = this.polledAtMs + 2 * PRESSURE_MS;
+    let [charge, evictable] = [0, 0];
+    for (const { machine } of this.deps.host.all()) {
+      charge += machine.memory?.charge ?? 0;
+      evictable += machine.memory?.evictableBytes() ?? 0;
+    }
+    this.restoreExcess =
+      evictable > PROTECTED_EXCESS_RATIO * charge
+        ? { ratio: RESTORE_EXCESS_RATIO, bytes: 0 }
+        : { ratio: PROTECTED_EXCESS_RATIO, bytes: this.shardCount * SCRIPT_OVERDRAFT_BYTES };
+  }
+
+  private withRestoreExcess(limits: NodeLimits): NodeLimits {
+    if (this.restoreExcess === null) return limits;
+    const { ratio, bytes } = this.restoreExcess;
+    return {
+      bytesMax: limits.bytesMax && Math.ceil((1 + ratio) * (limits.bytesMax + bytes)),
+      itemsMax: Math.ceil((1 + ratio) * limits.itemsMax),
+    };
+  }
+
   private setLimits(replica: Replica): void {
     replica.setPossibleBudget(() => this.possibleBudget());
     replica.setLeaseLimit(this.leaseLimit);
+    const { memory } = replica.machine;
+    if (memory !== undefined) memory.keepsKeys = () => this.keepsKeys(replica.group, memory);
+  }
+
+  /** A restore evicts nothing. Its last writes may have overtaken a shard's share, which then gets time to catch up. */
+  private keepsKeys(group: GroupId, { budget, charge, itemCount }: Kv): boolean {
+    if (this.deps.isRestoring()) return true;
+    if (this.polledAtMs >= this.restoreSettlesUntilMs) return false;
+    return [budget, this.shareOf.get(group) ?? budget].some(
+      ({ bytesMax, itemsMax }) => charge > (bytesMax || Infinity) || itemCount > (itemsMax || Infinity),
+    );
   }
 
   private possibleBudget(): PossibleBudget {
@@ -280,6 +329,7 @@ export class Memory {
       this.allocator.hurryUntil(this.migratesSlotsUntilMs);
       for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSURE_MS);
     }
+    this.updateRestoreExcess();
     this.measureDemands(nowMs);
     this.findSpareMemory(nowMs);
     for (const [group, dueMs] of this.pending) if (dueMs <= nowMs) this.applyShare(group, nowMs);
@@ -349,6 +399,9 @@ export class Memory {
     // Shares shrink before others grow. In between, a write must keep waiting for the memory that was freed for it.
     const hasUnassigned = hasUnassignedMemory(ownLimits, takenBytes, takenItems);
     const isLoading = this.hasLoader && hasSpareMemory(ownLimits, bytes, items);
+    const isRestoring = this.deps.isRestoring();
+    const hasRoomForRestore =
+      isRestoring && hasUnassignedMemory(this.withRestoreExcess(ownLimits), bytes, items);
     const cheapest = this.cheapestReplicas();
     for (const replica of this.deps.host.all()) {
       if (replica.machine.memory === undefined) continue;
@@ -368,10 +421,12 @@ export class Memory {
           keptBytes - Math.max(minimum.bytesMax, charge) + Math.max(budget.bytesMax, charge),
           keptItems - Math.max(minimum.itemsMax, itemCount) + Math.max(budget.itemsMax, itemCount),
         );
-      const hasSpare = hasUnused || hasUnassigned || hasRoomElsewhere || donor !== undefined;
+      const hasSpare =
+        hasUnused || hasUnassigned || hasRoomElsewhere || hasRoomForRestore || donor !== undefined;
       const donorValue = donor === undefined ? Infinity : this.demandOf(donor).offerValue;
       replica.setSpareMemory(hasSpare, isLoading && mayGrow, hasUnused ? 0 : donorValue, hasUnused);
-      if (replica.keepsLoadedKeys) this.postponedAtMs.set(replica, nowMs);
+      if (replica.keepsLoadedKeys || replica.machine.memory.keepsKeys())
+        this.postponedAtMs.set(replica, nowMs);
       const wasLeader = this.leaders.has(replica);
       if (replica.serves) this.leaders.add(replica);
       else this.leaders.delete(replica);
@@ -454,7 +509,7 @@ export class Memory {
     const keepsKeys = nowMs - (this.postponedAtMs.get(replica) ?? -Infinity) < 2 * PRESSURE_MS;
     return {
       ...this.useOf(replica, nowMs),
-      ...partsOfCharge(replica.machine, keepsKeys ? 'none' : this.settings.evictionPolicy),
+      ...partsOfCharge(replica.machine, this.settings.evictionPolicy, keepsKeys),
     };
   }
 
@@ -506,6 +561,7 @@ export class Memory {
 export function partsOfCharge(
   machine: Machine,
   policy: EvictionPolicy,
+  keepsKeys = false,
 ): Pick<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {
   const memory = machine.memory as Kv;
   const { charge, itemCount, rules } = memory;
@@ -514,7 +570,7 @@ export function partsOfCharge(
   const ownRatio = Math.min(1, items / (itemCount + coldItems));
   return {
     orphanedBytes: Math.round(charge * (1 - ownRatio)),
-    evictableBytes: Math.floor(memory.evictableBytes(policy) * (rules.hasTier ? 1 : ownRatio)),
+    evictableBytes: Math.floor(memory.evictableBytes(policy, keepsKeys) * (rules.hasTier ? 1 : ownRatio)),
   };
 }
 

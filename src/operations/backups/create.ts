@@ -9,7 +9,7 @@ import { CUT_PAUSE_MS, Pace, type OnProgress } from '../progress.js';
 import { BackupWriter, lostFile, type WrittenCut } from './backup-writer.js';
 import { ClusterCalls } from './cluster-calls.js';
 import { cutsOf, coverageMsOf } from './cuts.js';
-import { BackupKey } from './encryption.js';
+import { BackupKey, plainSecretOf } from './encryption.js';
 import {
   backupIdAt,
   backupIdOf,
@@ -102,7 +102,7 @@ export async function beginBackup(
   await target.sizes();
   const { nowMs: beganMs } = await calls.askLeader(META_GROUP, 'backupBegin', {});
   const id = backupIdAt(beganMs, calls.randomId(ID_SUFFIX_BYTES));
-  const key = secret === null ? null : new BackupKey(secret);
+  const key = secret === null ? null : new BackupKey(plainSecretOf(secret));
   const pace = new Pace(calls.admin.ports, onProgress, rate);
   const writer = new BackupWriter({
     calls,

@@ -21,6 +21,11 @@ const TAG_BYTES = 16;
 const SEGMENT_BYTES = 64 * 1024;
 const SCRYPT = { N: 2 ** 15, r: 8, p: 1, maxmem: 64 * 1024 * 1024 };
 
+/** What a new backup is encrypted with, so that it doesn't matter how an editor has saved the key file. */
+export function plainSecretOf(secret: string): string {
+  return secret.trim().replaceAll('\r\n', '\n');
+}
+
 export class BackupKey {
   private readonly root: Buffer;
 

@@ -13,7 +13,7 @@ import {
   type MetaBackup,
 } from '../../foundation/ports/index.js';
 import { asChunks, joinChunks } from './chunk-reader.js';
-import { BackupKey } from './encryption.js';
+import { BackupKey, plainSecretOf } from './encryption.js';
 import { asTargetError, corrupt, decoding, newerVersionError, TargetError } from './errors.js';
 import {
   backupIdOf,
@@ -261,8 +261,11 @@ export function keyFor(manifest: Manifest, secret: string | null): BackupKey | n
   }
   const next = 'pass the key that the backup was created with: --key-file FILE';
   if (secret === null) throw new TargetError('REJECTED', `backup ${id} is encrypted`, next);
-  const key = new BackupKey(secret, encryption.salt);
-  if (isSignedBy(manifest, key)) return key;
+  // Release 0.1.0 took a byte order mark and white space as part of the key.
+  for (const form of new Set([plainSecretOf(secret), secret])) {
+    const key = new BackupKey(form, encryption.salt);
+    if (isSignedBy(manifest, key)) return key;
+  }
   throw new TargetError('REJECTED', `wrong key for backup ${id}, or its manifest was modified`, next);
 }
 

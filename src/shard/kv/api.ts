@@ -241,8 +241,11 @@ export interface Kv extends StateMachine, ValueLengths {
   /**
    * The part of `charge` that evicting items or moving them to disk can free, by default under the current policy. It
    * is counted with every change, and includes items that a transaction or a slot migration holds for the moment.
+   * With `keepsKeys`, only moving to disk counts.
    */
-  evictableBytes(policy?: EvictionPolicy): number;
+  evictableBytes(policy?: EvictionPolicy, keepsKeys?: boolean): number;
+  /** While this returns true, the evictor chooses only items that can move to disk. Not part of the state. */
+  keepsKeys: () => boolean;
   /** Whether the shard has a marker of a tag that protected values have had. */
   readonly hasProtectedTags: boolean;
   /** The tables in which uses are counted for eviction, by numbers that are the same at every replica. */

@@ -166,7 +166,10 @@ export { REPLY_ELEMENTS_MAX } from './commands/command-context.js';
 export { ENTRY_BYTES_MAX as STREAM_ENTRY_BYTES_MAX } from './commands/streams.js';
 export { LCS_PRODUCT_MAX } from './commands/lcs.js';
 export { DIGESTED_BYTES_MAX } from './commands/strings.js';
-export { MESSAGES_BYTES_MAX as SCRIPT_MESSAGES_BYTES_MAX } from './scripts/script-host.js';
+export {
+  MESSAGES_BYTES_MAX as SCRIPT_MESSAGES_BYTES_MAX,
+  OVERDRAFT_BYTES as SCRIPT_OVERDRAFT_BYTES,
+} from './scripts/script-host.js';
 export { linkOfDeclaredKeys, withKnownUser } from './state/used-keys.js';
 export { COMMITS_MAX, PREPARED_BYTES_MAX, PREPARED_MAX } from './transactions/parts.js';
 export { firstScriptAt, isLikeScript } from './transactions/transaction.js';

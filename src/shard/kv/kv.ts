@@ -159,6 +159,7 @@ class ShardKv implements Kv, LocalState {
   private readonly applyOut = new ByteWriter(4096);
   private readonly frame = new ByteReader(new Uint8Array(0));
   private readonly digest = new Digest();
+  keepsKeys = (): boolean => false;
   private policy: EvictionPolicy = 'none';
   private evictionSeed = 0;
   private readonly hashHistory = new StateHashHistory();
@@ -632,8 +633,8 @@ class ShardKv implements Kv, LocalState {
     return databases.toRead(0).charges.evictableTag > 0 ? evictor : null;
   }
 
-  evictableBytes(policy = this.policy): number {
-    return new EvictableItems(this.state, POLICY_PARTS[policy].scope).bytes;
+  evictableBytes(policy = this.policy, keepsKeys = false): number {
+    return new EvictableItems(this.state, POLICY_PARTS[policy].scope, () => keepsKeys).bytes;
   }
 
   get hasProtectedTags(): boolean {
@@ -710,7 +711,7 @@ class ShardKv implements Kv, LocalState {
     const order = POLICY_PARTS[policy].order ?? state.rules.evictionOrder;
     state.countsUses = POLICY_PARTS[policy].order === 'lfu';
     // There is an evictor even without a budget, so that it knows the hot keys when a limit is set.
-    const candidates = new EvictableItems(state, scope);
+    const candidates = new EvictableItems(state, scope, () => this.keepsKeys());
     state.evictor =
       order && createEvictor(order, state.databases.inMemory, seed, candidates, state.evictor?.uses);
   }

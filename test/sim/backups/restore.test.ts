@@ -215,13 +215,13 @@ test('H7 a restore survives leader failures, and a batch that arrives after it f
   expect([new Set(replies), copy.number('DBSIZE')]).toEqual([new Set(['STALE_MAP']), 0]);
 });
 
-test('H7 a cluster that is too small stays closed, whether it rejects keys or evicts them', async () => {
+test('H7 a cluster that is too small stays closed, whatever its eviction policy', async () => {
   const { copy, keys, contents } = await backedUp(3000, 10, 1, 1);
   await copy.json('config set memory.maxItems 2500 --yes');
   copy.run(5_000);
   for (const policy of ['none', 'lru']) {
     await copy.json(`config set eviction.policy ${policy} --yes`);
-    const { code, err } = await copy.quorate(`${RESTORE} --timeout 3s`);
+    const { code, err } = await copy.quorate(`${RESTORE} --timeout 5s`);
     expect([code, err]).toEqual([
       1,
       expect.stringMatching(/is unfinished: .*\n.*give the nodes more memory/),
@@ -238,18 +238,16 @@ test('H7 a cluster that is too small stays closed, whether it rejects keys or ev
 
 test('H7 keys with a TTL do not mask evicted keys, and keys that get a TTL from a rule do not count as lost', async () => {
   const source = new BackupWorld(1, 6, undefined, { nodes: 1 });
-  // The keys that were written last are restored first, and so are evicted first.
   source.ask(...Array.from({ length: 1500 }, (_, i) => ['SET', `short:${i}`, 'v', 'EX', '100000']));
   source.fill('key:', 1500);
   await source.json('backup create backups');
   const copy = new BackupWorld(1, 7, source.store, { nodes: 1 });
-  for (const setting of ['memory.maxItems 2500', 'eviction.policy lru'])
-    await copy.json(`config set ${setting} --yes`);
+  await copy.json("rules set 'key:*' --max-memory 40kb --evict lru --yes");
   copy.run(5_000);
   expect((await copy.quorate(RESTORE)).err).toMatch(
     /has 1500 keys without a TTL, but the cluster has kept only/,
   );
-  await copy.json('config reset memory.maxItems');
+  await copy.json("rules remove 'key:*' --yes");
   await copy.json("rules set 'key:*' --ttl 1h --yes");
   copy.run(5_000);
   await copy.json(RESTORE);
@@ -300,8 +298,7 @@ test('a restore fails if the cluster has evicted keys that have an expiry', asyn
   source.ask(...Array.from({ length: 3000 }, (_, i) => ['SET', `session:${i}`, 'v', 'EX', '100000']));
   await source.json('backup create backups');
   const copy = new BackupWorld(1, 7, source.store, { nodes: 1 });
-  for (const setting of ['memory.maxItems 2500', 'eviction.policy lru'])
-    await copy.json(`config set ${setting} --yes`);
+  await copy.json("rules set 'session:*' --max-memory 60kb --evict lru --yes");
   copy.run(5_000);
   expect((await copy.quorate(RESTORE)).err).toMatch(
     /has 3000 keys that have not expired, but the cluster has kept only/,
@@ -403,6 +400,23 @@ test('H8 an encrypted backup reveals no key names, and needs its encryption key 
   expect((await copy.quorate(`${RESTORE} ${wrong}`)).err).toContain('wrong key for');
   await copy.json(`${RESTORE} ${right}`);
   expect(copy.contents(keys)).toBe(source.contents(keys));
+});
+
+test('a key file works however an editor has saved it', async () => {
+  const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-keys-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const flagFor = (text: string | Buffer): string => {
+    writeFileSync(path.join(directory, 'key'), text);
+    return `--key-file ${path.join(directory, 'key')}`;
+  };
+  const key = 'k'.repeat(32);
+  const world = new BackupWorld(1, 1, undefined, { nodes: 1 });
+  await world.json(`backup create backups ${flagFor(`\ufeff${key}\r\n\r\n`)}`);
+  for (const text of [key, `\n${key} \n`])
+    expect(await world.json(`backup verify backups ${flagFor(text)}`)).toMatchObject({ keysRead: true });
+  const wide = flagFor(Buffer.from(`\ufeff${key}`, 'utf16le'));
+  expect((await world.quorate(`backup verify backups ${wide}`)).err).toContain('UTF-');
+  expect((await world.quorate(`backup create backups ${flagFor('\n'.repeat(32))}`)).code).toBe(2);
 });
 
 test('backups and restores require permissions', async () => {

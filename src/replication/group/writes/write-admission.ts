@@ -264,7 +264,7 @@ export class WriteAdmission implements CommandSink {
     if (this.next?.budget.version !== budget.version || memory.charge < this.next.charge)
       this.next = { budget, charge: memory.charge, atMs: nowMs };
     const mayEvict = memory.evictor !== null && !this.postponesEviction && !this.isBudgetTemporary;
-    const isShrinking = mayEvict && nowMs - this.next.atMs < ADMISSION_WAIT_MS;
+    const isShrinking = mayEvict && !memory.keepsKeys() && nowMs - this.next.atMs < ADMISSION_WAIT_MS;
     if (isShrinking && this.isOverNextBudget(UNSURE_SHARE) && memory.evictableBytes() > 0) {
       this.wake();
       return false;

@@ -75,7 +75,7 @@ export const MESSAGES_BYTES_MAX = 64 * 1024 * 1024;
  * How far a script may exceed the shard's memory budget. The leader only frees enough memory for the script's keys and
  * arguments, but a script may write more than that.
  */
-const OVERDRAFT_BYTES = 1024 * 1024;
+export const OVERDRAFT_BYTES = 1024 * 1024;
 /** With this much free memory, whatever a short command can store fits, so its growth needn't be estimated. */
 const AMPLE_BYTES = 2 * GROWN_VALUE_BYTES_MAX;
 const SHORT_COMMAND_BYTES_MAX = 16 * 1024;

@@ -14,6 +14,8 @@ export class EvictableItems implements EvictionCandidates {
     private readonly state: ShardState,
     /** The scope of the cluster's policy. It applies to the keys for which no rule decides. */
     private readonly scope: EvictionScope,
+    /** Whether items may only move to disk for now, whatever the policy and the rules say. */
+    private readonly keepsKeys = (): boolean => false,
   ) {}
 
   get timestampMs(): number {
@@ -25,6 +27,7 @@ export class EvictableItems implements EvictionCandidates {
     const { state } = this;
     const database = state.databases.sweptDatabase;
     const mayDelete =
+      !this.keepsKeys() &&
       state.rules.mayEvict(item, this.scope, state.keepsResults) &&
       !state.placements.isQueue(database) &&
       state.mayChange(database, item);
@@ -58,7 +61,7 @@ export class EvictableItems implements EvictionCandidates {
   private partOf(charges: LifetimeCharges, database: number, rule: Rule | null): number {
     if (rule?.hasDiskRoom === true) return charges.total;
     const { placements, rules, keepsResults } = this.state;
-    if (placements.isQueue(database)) return 0;
+    if (placements.isQueue(database) || this.keepsKeys()) return 0;
     const scope = rule?.scope ?? this.scope;
     let tags = 0;
     for (const lifetime of TAG_LIFETIMES)

@@ -80,6 +80,22 @@ class Cluster {
 }
 
 describe('memory shares', () => {
+  it('a share grows to the data that its shard already holds, even if no memory is free', () => {
+    const cluster = new Cluster(1, 2, 1, 0, 1000);
+    cluster.shares = [600, 100].map((itemsMax, i) => ({ group: i + 1, version: 1, bytesMax: 0, itemsMax }));
+    for (const { group, itemsMax } of cluster.shares) {
+      const items = group === 1 ? 600 : 400;
+      cluster.uses.set(group, {
+        charge: items,
+        items,
+        budgetVersion: 1,
+        budgetBytes: 0,
+        budgetItems: itemsMax,
+      });
+    }
+    expect(nextShares(cluster)).toEqual([{ group: 2, bytesMax: 0, itemsMax: 400 }]);
+  });
+
   it('are even at first, and leave an eighth for garbage and index', () => {
     const cluster = new Cluster(3, 16, 3, 160 * MIB);
     expect(cluster.divide()).toBe(16);

@@ -131,6 +131,15 @@ it('a manifest that names a file outside of its target is rejected', async () =>
   await expect(open(store)).rejects.toThrow('is not a backup manifest');
 });
 
+it('a backup of 0.1.0 whose key file had a byte order mark opens with that file', async () => {
+  const { manifest } = await open(storeOf('encrypted'));
+  const secret = `\ufeff${SECRET} `;
+  const key = new BackupKey(secret, manifest.encryption?.salt);
+  const hmac = key.sign(JSON.stringify({ ...manifest, encryption: undefined }));
+  const signed = { ...manifest, encryption: { ...manifest.encryption!, hmac } };
+  expect(keyFor(signed, secret)?.sign('text')).toBe(key.sign('text'));
+});
+
 it('H8 a modified encrypted backup is rejected, even with matching CRCs', async () => {
   const { manifest } = await open(storeOf('encrypted'));
   expect(() => keyFor({ ...manifest, cutMs: 1 }, SECRET)).toThrow('its manifest was modified');
