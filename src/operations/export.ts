@@ -1,83 +1,94 @@
-/**
- * Exports keys with their values and expiry times as JSON Lines (copies/json-lines.ts), which an import can read back.
- */
-import { ALL_SLOTS, QuorateError } from '../foundation/base/index.js';
-import { BulkClient } from '../client/index.js';
-import { withCache, type AdminClient } from './cluster.js';
-import { ExportWriter } from './copies/json-lines.js';
-import { copiedUpToOf, readOnlyOf } from './copies/read-only.js';
+/** Exports one consistent moment of the cluster as JSON Lines (copies/json-lines.ts), which an import can read back. */
+import { QuorateError } from '../foundation/base/index.js';
+import type { KeyState } from '../client/index.js';
+import { isCollection, piecesOf } from './backups/key-selection.js';
+import {
+  withTemporaryBackup,
+  type BackedUpKey,
+  type TemporaryBackup,
+  type TemporaryBackupOptions,
+} from './backups/temporary-backup.js';
+import type { AdminClient } from './cluster.js';
 import { CopyCounts } from './copies/copy-counts.js';
-import { DATABASES } from './copies/target.js';
-import { untilPopsAreAcknowledged } from './copies/unacknowledged-pops.js';
-import { reporting, type OnProgress, type Status } from './progress.js';
-import { librariesIfAllowed, skippedLibrariesText } from './copies/libraries.js';
+import { ExportWriter } from './copies/json-lines.js';
+import type { OnProgress } from './progress.js';
 
-export interface ExportOptions {
-  readonly prefix?: string;
-  readonly database?: number;
+export interface ExportOptions extends TemporaryBackupOptions {
   /** Consumes the export. The signal fires if the user cancels, for example with Ctrl-C. */
   write(chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<void>;
+}
+
+export interface ExportResult {
+  readonly keys: number;
+  /** The size of the keys and values. */
+  readonly bytes: number;
+  /** The moment that the file captures. */
+  readonly cutMs: number;
 }
 
 export function exportKeys(
   admin: AdminClient,
   options: ExportOptions,
   onProgress: OnProgress,
-): Promise<{ keys: number; bytes: number }> {
-  return withCache(admin, async (cache) => {
-    await rejectIfUnfinished(admin);
-    const counts = new CopyCounts();
-    const chunks = exportChunks(new BulkClient(cache), admin.ports.sleep, options, counts, onProgress);
-    const status = (): Status => ({ kind: 'exported', keys: counts.keys, bytes: counts.bytes });
-    if (await reporting(admin.ports, onProgress, status, (signal) => options.write(chunks, signal)))
-      return { keys: counts.keys, bytes: counts.bytes };
-    throw new QuorateError('REJECTED', 'interrupted: the export is not complete', {
-      next: 'run the command again',
+): Promise<ExportResult> {
+  return withTemporaryBackup(admin, options, onProgress, (backup) => convert(backup, options), suggestScan);
+}
+
+/** A scan needs less than a backup: only the right to read the keys, and only one reachable node. */
+function suggestScan(error: unknown): unknown {
+  if (!QuorateError.is(error)) return error;
+  const { code, message, details } = error;
+  const scan = 'add --scan to read the keys one by one, which can miss a renamed key or split a transaction';
+  if (code === 'PERMISSION_DENIED')
+    return new QuorateError(code, `a consistent export needs the permissions of a backup: ${message}`, {
+      next: `use a user with +quorate|backup and +quorate|status, or ${scan}`,
     });
-  });
+  if (code !== 'UNAVAILABLE' && code !== 'DEADLINE_EXCEEDED') return error;
+  const check = details['next'] ?? 'check that this machine can reach every node';
+  return new QuorateError(code, message, { next: `${check}; or ${scan}` });
 }
 
-/**
- * Rejects if an import or a standby's initial copy is unfinished, because the cluster then has only some of its keys.
- * The check is skipped for users who can't read settings.
- */
-async function rejectIfUnfinished(admin: AdminClient): Promise<void> {
-  const setting = await readOnlyOf(admin).catch((error: unknown) => {
-    if (QuorateError.is(error) && error.code === 'PERMISSION_DENIED') return null;
-    throw error;
-  });
-  if (setting === null || setting.writer === 0 || (await copiedUpToOf(admin)) !== 0) return;
-  throw new QuorateError('REJECTED', `the cluster has only some of its keys: ${setting.reason}`, {
-    next: 'wait for the copy to finish, or accept it as is with `quorate promote --force`',
-  });
+async function convert(backup: TemporaryBackup, options: ExportOptions): Promise<ExportResult> {
+  const counts = new CopyCounts();
+  const { readable, writable } = new TransformStream<Uint8Array, Uint8Array>();
+  const output = writable.getWriter();
+  // An error reaches the consumer through the stream. If the consumer stops early, the next write ends the conversion.
+  const converting = writeLines(backup, options, counts, (chunk) => output.write(chunk))
+    .then(() => output.close())
+    .catch((error: unknown) => output.abort(error));
+  try {
+    await options.write(readable, backup.signal);
+  } finally {
+    await Promise.allSettled([readable.cancel(), converting]);
+  }
+  return { keys: counts.keys, bytes: counts.bytes, cutMs: backup.cutMs };
 }
 
-/**
- * Each chunk has the keys from one response. The header is held back until the first response, so a user without
- * permission gets no output.
- */
-async function* exportChunks(
-  bulk: BulkClient,
-  sleep: (ms: number) => Promise<void>,
+async function writeLines(
+  backup: TemporaryBackup,
   { prefix = '', database }: ExportOptions,
   counts: CopyCounts,
-  onProgress: OnProgress,
-): AsyncGenerator<Buffer> {
+  write: (chunk: Uint8Array) => Promise<void>,
+): Promise<void> {
   const writer = new ExportWriter();
-  const head = [writer.head(bulk.clusterId, bulk.wallMs)];
-  for (const each of database === undefined ? DATABASES : [database]) {
-    await untilPopsAreAcknowledged({ bulk, sleep }, each, Buffer.from(prefix));
-    for await (const keys of bulk.keysOf(ALL_SLOTS, each, Buffer.from(prefix))) {
-      for await (const states of bulk.readInShard(each, keys)) {
-        for (const state of states) counts.add(state);
-        yield* head.splice(0);
-        yield writer.lines(states);
-      }
+  const lines = [writer.head(backup.clusterId, backup.cutMs)];
+  const flush = async (): Promise<void> => {
+    if (lines.length > 0) await write(Buffer.concat(lines.splice(0)));
+  };
+  await backup.readKeys((key) => {
+    for (const state of statesOf(key)) {
+      counts.add(state);
+      lines.push(writer.lines([state]));
     }
-  }
-  yield* head;
-  const libraries = prefix === '' && database === undefined ? await librariesIfAllowed(bulk) : [];
-  if (typeof libraries === 'string') onProgress({ kind: 'note', text: skippedLibrariesText(libraries) });
-  else for (const code of libraries) yield writer.library(code);
-  yield writer.end();
+  }, flush);
+  if (prefix === '' && database === undefined)
+    for (const code of backup.libraries) lines.push(writer.library(code));
+  lines.push(writer.end());
+  await flush();
+}
+
+function* statesOf({ database, key, expiresAtMs, value, shiftMs }: BackedUpKey): Generator<KeyState> {
+  if (!isCollection(value))
+    yield { database, key, expiresAtMs, value: value.valueBytes.subarray(value.valueStart, value.valueEnd) };
+  else for (const piece of piecesOf(value, shiftMs)) yield { database, key, expiresAtMs, ...piece };
 }

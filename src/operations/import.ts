@@ -13,8 +13,8 @@ import {
   Promoted,
   REPORT_MS,
   withBulk,
-  type ClaimOptions,
   type CopyOptions,
+  type Selection,
 } from './copies/claim.js';
 import { fileInput, type ImportFile } from './copies/file-import.js';
 import { Mirror, runMirror, type Source } from './copies/mirror.js';
@@ -42,8 +42,6 @@ const ASSUMED_READ_RATE = { keys: 50_000, bytes: 100 * 1024 * 1024 } as const;
 /** How long a promotion takes if it has nothing to compare. */
 const PROMOTION_MS = 3000;
 const POLL_MS = 50;
-
-type Selection = Pick<ClaimOptions, 'choice' | 'prefixes'>;
 
 export interface ImportOptions extends CopyOptions {
   readonly source: ImportFile | RedisServer;
@@ -83,7 +81,7 @@ export function importKeys(
 ): Promise<ImportResult> {
   const { ports } = admin;
   const claimOptions = claimOptionsOf(options);
-  const input = inputOf(admin, options.source, onProgress);
+  const input = inputOf(admin, options.source, onProgress, options.merge === true);
   const counts = new CopyCounts(options.onSkipped);
   return withBulk(admin, async (bulk) => {
     const claim = new Claim(admin, bulk, {
@@ -177,10 +175,12 @@ export async function estimateImport(
 }
 
 function inputOf(
-  { ports, timeoutMs }: AdminClient,
+  admin: AdminClient,
   from: ImportOptions['source'],
   onProgress: OnProgress,
+  isMerge = false,
 ): Input {
+  const { ports, timeoutMs } = admin;
   const note = notesTo(onProgress);
   if ('address' in from) {
     const source = new RedisSource({ ...from, follows: false, timeoutMs }, { sleep: ports.sleep, note });
@@ -196,8 +196,7 @@ function inputOf(
       },
     };
   }
-  const file = fileInput(from, note);
-  return { ...file, verify: ({ choice }, store) => file.verify(choice, store) };
+  return fileInput(admin, from, isMerge, note);
 }
 
 function interrupted(): QuorateError {

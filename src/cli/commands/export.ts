@@ -7,7 +7,7 @@ import { Option, type Command } from 'commander';
 
 import { isError, QuorateError } from '../../foundation/base/errors/index.js';
 import { usageError } from '../../operations/cluster.js';
-import { exportKeys, type ExportOptions } from '../../operations/export.js';
+import type { ExportOptions } from '../../operations/export.js';
 import { DATABASES } from '../../operations/import.js';
 import { BACKUP_RATE, type OnProgress } from '../../operations/progress.js';
 import type { RdbExportOptions } from '../../operations/rdb-export.js';
@@ -23,14 +23,16 @@ const EXPORT_HELP = `
 With --format jsonl, each line has database, key, value and expiresAtMs.
 Data that isn't valid UTF-8 goes in keyBase64 and valueBase64.
 A header line and a trailer line let \`quorate import\` detect a truncated or corrupt file.
-Keys are read page by page while clients keep writing, so the export is not a point-in-time snapshot.
 
-With --format rdb, the file has one consistent moment of the cluster, including function libraries. It is converted from
-a temporary backup, so --rate, --max-pause and the permissions are those of \`quorate backup create\`. If the format
-can't represent a key, nothing is written. See docs/guides/migration.md.`;
+The file has one consistent moment of the cluster. It is converted from a temporary backup, so --rate, --max-pause and
+the permissions are those of \`quorate backup create\`. With --scan, it is enough that you may read the keys, but the file
+can miss a key that is renamed, or have part of a transaction.
+
+With --format rdb, nothing is written if the format can't represent a key. See docs/guides/migration.md.`;
 
 interface ExportFlags extends Pick<RdbExportOptions, 'prefix' | 'database' | 'rate' | 'maxPause'> {
   readonly format: 'jsonl' | 'rdb';
+  readonly scan?: true;
   readonly for?: RdbExportOptions['dialect'];
 }
 
@@ -53,18 +55,23 @@ export function defineExport(command: Command, { cluster }: CommandSetup): void 
     .addOption(
       new Option('--for <SERVER>', 'the server that will load the RDB file').choices(['redis', 'valkey']),
     )
+    .addOption(
+      new Option(
+        '--scan',
+        "read the keys one by one, without a backup; the export isn't one consistent state",
+      ).conflicts(['for', 'rate', 'maxPause']),
+    )
     .addOption(rateOption(`${BACKUP_RATE / 2 ** 20}mb`))
     .addOption(maxPauseOption())
-    .hook('preAction', () => {
-      const given = ['for', 'rate', 'maxPause'].some((name) => command.getOptionValueSource(name) === 'cli');
-      if (given && command.getOptionValue('format') !== 'rdb')
-        throw usageError('--for, --rate and --max-pause apply only to RDB files', 'add --format rdb');
-    })
     .addHelpText('after', EXPORT_HELP);
 }
 
 async function runExport(run: CommandRun, file: string | undefined, flags: ExportFlags): Promise<void> {
   const isToFile = file !== undefined && file !== '-';
+  if (flags.format !== 'rdb' && flags.for !== undefined)
+    throw usageError('--for applies only to RDB files', 'add --format rdb');
+  if (flags.format === 'rdb' && flags.scan === true)
+    throw usageError("--scan can't write an RDB file", 'omit --scan, or --format rdb');
   if (flags.format === 'rdb' && flags.for === undefined)
     throw usageError('Redis and Valkey have different RDB formats', 'add --for redis or --for valkey');
   if (flags.format === 'rdb' && !isToFile && run.deps.tty.width !== 0)
@@ -106,9 +113,17 @@ async function exportAs(
   options: ExportFlags & Pick<RdbExportOptions, 'scratchPrefix' | 'write'>,
   onProgress: OnProgress,
 ): Promise<{ result: { keys: number; bytes: number }; details: string[] }> {
-  if (options.for === undefined) return { result: await exportKeys(run, options, onProgress), details: [] };
-  const { exportRdb } = await import('../../operations/rdb-export.js');
+  if (options.scan === true) {
+    const { exportByScan } = await import('../../operations/scan-export.js');
+    return { result: await exportByScan(run, options, onProgress), details: [] };
+  }
   const adapters = await run.deps.loadBackupAdapters();
+  if (options.for === undefined) {
+    const { exportKeys } = await import('../../operations/export.js');
+    const result = await exportKeys(run, { ...options, adapters }, onProgress);
+    return { result, details: [`it has the data as of ${timeText(result.cutMs)}`] };
+  }
+  const { exportRdb } = await import('../../operations/rdb-export.js');
   const result = await exportRdb(run, { ...options, dialect: options.for, adapters }, onProgress);
   const details = [
     `it has the data as of ${timeText(result.cutMs)}, and ${count(result.libraries, 'function library', 'function libraries')}`,

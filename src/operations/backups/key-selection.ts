@@ -6,10 +6,12 @@ import {
   equalBytes,
   MARKER_PREFIX,
   shiftExpiry,
+  shiftPiece,
+  type PiecePosition,
 } from '../../foundation/base/index.js';
 import { KeyRecordKind, type KeyView, type ValueView } from '../../replication/codec/index.js';
 import { KEY_BYTES_MAX } from '../../shard/protocol/index.js';
-import { endMsOf, Item, STRING_TYPE } from '../../shard/store/index.js';
+import { endMsOf, Item, readPiece, STRING_TYPE } from '../../shard/store/index.js';
 import { CopiedTags, isMarker } from '../copied-tags.js';
 
 export interface SelectionOptions {
@@ -139,6 +141,19 @@ export class KeySelection {
 
 export function isCollection(value: ValueView): value is Item {
   return value instanceof Item && value.type !== STRING_TYPE;
+}
+
+/** `shiftMs` is added to the expiries of a hash's fields. */
+export function* piecesOf(
+  item: Item,
+  shiftMs: number,
+): Generator<{ value: Uint8Array; piece: PiecePosition }> {
+  let index = 0;
+  do {
+    const { bytes, nextIndex } = readPiece(item, index);
+    yield { value: shiftPiece(bytes, shiftMs), piece: { isFirst: index === 0, isLast: nextIndex === 0 } };
+    index = nextIndex;
+  } while (index !== 0);
 }
 
 export function viewOfString(key: Uint8Array, value: Uint8Array): KeyView & ValueView {

@@ -58,6 +58,9 @@ export interface ClaimOptions {
   readonly follows?: string;
 }
 
+/** Which of the source's keys are copied. */
+export type Selection = Pick<ClaimOptions, 'choice' | 'prefixes'>;
+
 export interface CopyOptions {
   readonly merge?: boolean;
   readonly replace?: boolean;

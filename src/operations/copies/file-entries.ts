@@ -12,6 +12,12 @@ const SLICE_BYTES = 256 * 1024;
 const RDB_FIRST_BYTES = Buffer.from('RV');
 /** An append-only file starts with a command (`*`) or a timestamp comment (`#`). Its manifest starts with `file`. */
 const AOF_FIRST_BYTES = Buffer.from('*#f');
+/** By the first byte of their files. */
+const COMPRESSORS = new Map([
+  [0x1f, 'gzip'],
+  [0x28, 'zstd'],
+  [0xfd, 'xz'],
+]);
 /** A snapshot that a server has streamed, for example to `redis-cli --rdb -`, ends with this marker. */
 const END_MARKER = /^[0-9a-f]{40}$/;
 const END_MARKER_BYTES = 40;
@@ -34,7 +40,7 @@ export function reportTo(note: (line: string) => void, counts: CopyCounts): Repo
 /** Rejects with INVALID_ARGUMENT if the input is unreadable or corrupt, which may become apparent only at its end. */
 export async function* entriesOf(
   name: string,
-  input: AsyncIterable<Uint8Array>,
+  input: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   report: Report,
   onLibraries?: (libraries: SourceLibraries) => void,
 ): AsyncGenerator<readonly SourceEntry[]> {
@@ -57,13 +63,15 @@ export async function* entriesOf(
   } catch (error) {
     if (error instanceof MalformedRdb || error instanceof MalformedExport) {
       throw new QuorateError('INVALID_ARGUMENT', `${name} cannot be imported: ${error.message}`, {
-        next: adviceFor(error.message),
+        next: (error instanceof MalformedExport ? error.next : undefined) ?? adviceFor(error.message),
       });
     }
     if (!isError(error) || !('syscall' in error)) throw error;
     throw new QuorateError('INVALID_ARGUMENT', `${name} cannot be read: ${error.message}`, {
       next: 'specify an RDB file, an export, or a server as redis://HOST:PORT',
     });
+  } finally {
+    if (reader instanceof ExportReader) reader.close();
   }
 }
 
@@ -74,6 +82,12 @@ export function reportSnapshot({ hasChecksum }: RdbReader, report: Report): void
 
 function readerFor(firstByte: number): RdbFile | ExportReader {
   if (AOF_FIRST_BYTES.includes(firstByte)) throw new MalformedRdb(AOF);
+  const compressor = COMPRESSORS.get(firstByte);
+  if (compressor !== undefined)
+    throw new MalformedExport(
+      `it seems to be compressed with ${compressor}`,
+      `pipe it through \`${compressor} -dc\` into \`quorate import -\``,
+    );
   return RDB_FIRST_BYTES.includes(firstByte) ? new RdbFile() : new ExportReader();
 }
 
@@ -82,7 +96,7 @@ function adviceFor(problem: string): string {
     return 'load the whole AOF into a Redis server, and import from that server';
   if (/unknown (value type|opcode)/.test(problem))
     return 'if a newer server wrote it, import from that server with --method scan';
-  return 'copy the file again or create a new one; it must be an uncompressed RDB file or the output of `quorate export`';
+  return 'copy the file again or create a new one; it must be an uncompressed RDB file or an export';
 }
 
 class RdbFile {

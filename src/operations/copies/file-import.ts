@@ -1,47 +1,78 @@
 /** Checks a file that is being imported, and copies its keys. */
-import { SLOT_COUNT } from '../../foundation/base/index.js';
+import { MARKER_PREFIX, SLOT_COUNT } from '../../foundation/base/index.js';
+import type { CacheClient } from '../../client/index.js';
 import { chargeOf } from '../../shard/store/index.js';
+import { usageError, withCache, type AdminClient } from '../cluster.js';
 import { dataBySlot, type ExpectedData } from '../split-ahead.js';
+import type { Selection } from './claim.js';
 import type { SourceEntry } from './copy-counts.js';
 import { entriesOf, reportTo } from './file-entries.js';
 import type { SourceLibraries } from './libraries.js';
-import type { DatabaseChoice, KeyStore, Target } from './target.js';
+import { MergedTags } from './merged-tags.js';
+import { SpooledInput } from './spooled-input.js';
+import type { KeyStore, Target } from './target.js';
 
 /** An RDB file, or an export. */
 export interface ImportFile {
   readonly name: string;
   read(): AsyncIterable<Uint8Array>;
-  /** If true, the file is checked in a first pass, so that nothing from a corrupt file is written. */
+  /** If false, the first pass keeps a temporary copy. */
   readonly isRereadable: boolean;
 }
 
 interface FileInput {
   readonly name: string;
-  verify(choice: DatabaseChoice | null, store: KeyStore): Promise<readonly ExpectedData[]>;
+  verify(selection: Selection, store: KeyStore): Promise<readonly ExpectedData[]>;
   copyTo(target: Target, signal: AbortSignal): Promise<void>;
 }
 
-export function fileInput(from: ImportFile, note: (text: string) => void): FileInput {
+/** `verify` reads the whole file, so that a bad one changes nothing. A dry run only calls `copyTo`. */
+export function fileInput(
+  admin: AdminClient,
+  from: ImportFile,
+  isMerge: boolean,
+  note: (text: string) => void,
+): FileInput {
+  let spool: SpooledInput | null = null;
+  let tags: MergedTags | null = null;
+  const copy = async (target: Target, signal: AbortSignal, cache: CacheClient | null): Promise<void> => {
+    let libraries: SourceLibraries = [];
+    const input = spool?.readAgain() ?? from.read();
+    const file = entriesOf(from.name, input, reportTo(note, target.counts), (found) => (libraries = found));
+    // The keys are deleted only now, because the file has turned out to be whole.
+    if (target.isExclusive && !target.isEmpty) await target.clear();
+    await copyEntries(
+      file,
+      signal,
+      (entries) => tags?.write(target, cache, entries) ?? target.write(entries, false),
+    );
+    await target.writeLibraries(libraries);
+  };
   return {
     name: from.name,
-    verify: async (choice, store) =>
-      from.isRereadable
-        ? checkEntries(
-            entriesOf(from.name, from.read(), () => undefined),
-            choice,
-            store,
-          )
-        : [],
-    async copyTo(target, signal) {
-      let libraries: SourceLibraries = [];
-      const entries = entriesOf(
-        from.name,
-        from.read(),
-        reportTo(note, target.counts),
-        (found) => (libraries = found),
-      );
-      await copyEntries(entries, target, signal);
-      await target.writeLibraries(libraries);
+    async verify(selection, store) {
+      spool = from.isRereadable ? null : new SpooledInput();
+      const found = isMerge || !selection.prefixes.includesAll ? new MergedTags(selection) : null;
+      if (isMerge) tags = found;
+      try {
+        const file = entriesOf(from.name, spool?.keep(from.read()) ?? from.read(), () => undefined);
+        const expected = await checkEntries(file, selection, store, found);
+        if (isMerge || found?.omitsMarkers !== true) return expected;
+        throw usageError(
+          "the selected values have tags, and can't be read without the tags' markers: nothing was changed",
+          `add --merge, or --prefix ${MARKER_PREFIX}`,
+        );
+      } catch (error) {
+        spool?.close();
+        throw error;
+      }
+    },
+    copyTo(target, signal) {
+      const copying =
+        tags?.hasTaggedValues === true
+          ? withCache(admin, (cache) => copy(target, signal, cache))
+          : copy(target, signal, null);
+      return copying.finally(() => spool?.close());
     },
   };
 }
@@ -49,44 +80,39 @@ export function fileInput(from: ImportFile, note: (text: string) => void): FileI
 /** Verifies a file by reading all its entries. Returns how much data each of the cluster's slots will get. */
 export async function checkEntries(
   file: AsyncIterable<readonly SourceEntry[]>,
-  choice: DatabaseChoice | null,
+  { choice, prefixes }: Selection,
   { placements, clusterMs }: Pick<KeyStore, 'placements' | 'clusterMs'>,
+  tags: MergedTags | null = null,
 ): Promise<ExpectedData[]> {
   const bytes = new Float64Array(SLOT_COUNT);
   for await (const entries of file) {
-    for (const { database, key, value, expiresAtMs } of entries) {
+    for (const entry of entries) {
+      tags?.note(entry);
+      const { database, key, value, expiresAtMs } = entry;
       const isExpired = expiresAtMs !== 0 && expiresAtMs <= clusterMs;
       if (value === null || isExpired || database !== (choice?.from ?? database)) continue;
+      if (!prefixes.includes(key)) continue;
       (bytes[placements.slotOf(choice?.to ?? database, key)] as number) += chargeOf(key.length, value.length);
     }
   }
   return dataBySlot(bytes);
 }
 
-/**
- * Reads the next entries while the previous ones are being written. Unless the import is a merge, the cluster's
- * existing keys are deleted first. The deletion waits until the input has produced a key or ended properly. So if the
- * input is piped from a command that fails before its first key, nothing is deleted.
- */
+/** Reads the next entries while the previous ones are being written. */
 async function copyEntries(
   file: AsyncIterable<readonly SourceEntry[]>,
-  target: Target,
   signal: AbortSignal,
+  write: (entries: readonly SourceEntry[]) => Promise<void>,
 ): Promise<void> {
-  let isClearDue = target.isExclusive && !target.isEmpty;
   let writing = Promise.resolve();
   try {
     for await (const entries of file) {
       await writing;
       signal.throwIfAborted();
-      if (entries.length === 0) continue;
-      if (isClearDue) await target.clear();
-      isClearDue = false;
-      writing = target.write(entries, false);
+      writing = write(entries);
       writing.catch(() => undefined);
     }
   } finally {
     await writing;
   }
-  if (isClearDue) await target.clear();
 }

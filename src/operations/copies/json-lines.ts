@@ -8,6 +8,7 @@
  *   {"library":"#!lua name=…"}                                         libraryBase64 if not valid UTF-8
  *   {"end":true,"keys":1,"crc64":…}                                    the checksum covers all previous lines
  *
+ * The checksum ignores a byte order mark, blank lines, and the white space around a line, such as a carriage return.
  * A file with only key lines can be imported too. A file that has the header line must also have the trailer line.
  */
 import { isUtf8 } from 'node:buffer';
@@ -25,6 +26,7 @@ import {
 } from '../../foundation/base/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../../client/index.js';
 import { Crc64 } from '../../shard/rdb/index.js';
+import { closeDetached, openDetached, type Collection } from '../../shard/store/index.js';
 import { fieldOf, jsonLineOf } from '../bytes-text.js';
 
 const FORMAT = 'quorate-export';
@@ -38,9 +40,30 @@ const KEY_FIELDS = ['database', 'key', 'keyBase64', 'expiresAtMs'];
 const STRING_FIELDS = new Set([...KEY_FIELDS, 'value', 'valueBase64']);
 const COLLECTION_FIELDS = new Set([...KEY_FIELDS, 'type', 'elements', 'more']);
 
+const FIX_LINE = 'correct that line';
+const SAVE_AS_UTF8 =
+  'save the file as UTF-8, or write it with `quorate export FILE` instead of a redirection';
+const AFTER_EDIT = 'copy the file again; if you have edited it on purpose, remove its first and last lines';
 const NOT_CONTINUED = "does not continue the previous line's collection";
 
-export class MalformedExport extends Error {}
+/** How the elements of each type look, for a file that has others. */
+const ELEMENT_FORMS: Record<CollectionType, string> = {
+  list: 'each must be one string',
+  set: 'each must be one string',
+  hash: 'each must be ["FIELD","VALUE"]',
+  zset: 'each must be ["MEMBER","SCORE"]',
+  stream: 'see docs/internals/formats.md',
+};
+
+export class MalformedExport extends Error {
+  constructor(
+    message: string,
+    /** What the user should do, if there is something specific. */
+    readonly next?: string,
+  ) {
+    super(message);
+  }
+}
 
 export class ExportWriter {
   private readonly crc = new Crc64();
@@ -110,6 +133,7 @@ export class ExportReader {
   private partialBytes = 0;
   private lineNumber = 0;
   private keys = 0;
+  private isEmpty = true;
   private hasHead = false;
   private hasEnd = false;
   /** The collection whose last line had `more`. */
@@ -117,6 +141,8 @@ export class ExportReader {
     readonly key: KeyFields;
     readonly type: CollectionType;
     readonly pieces: PieceWriter;
+    /** Has the elements so far, and tells whether a shard would accept the next. */
+    readonly collection: Collection;
   } | null = null;
 
   push(bytes: Uint8Array): KeyState[] {
@@ -137,34 +163,56 @@ export class ExportReader {
   finish(): KeyState[] {
     const states: KeyState[] = [];
     this.readLine(Buffer.concat(this.partial), states);
+    if (this.isEmpty) throw new MalformedExport('it is empty');
     if ((this.hasHead && !this.hasEnd) || this.open !== null)
       throw new MalformedExport(`it is truncated after ${count(this.keys, 'key')}`);
     return states;
   }
 
+  /** Frees the collection that is being read. */
+  close(): void {
+    if (this.open !== null) closeDetached(this.open.collection);
+    this.open = null;
+  }
+
   private readLine(line: Buffer, states: KeyState[]): void {
     this.lineNumber++;
     const text = line.toString().trim();
-    if (text !== '') {
-      const fields = isUtf8(line) ? parseObject(text) : null;
-      if (fields === null) this.reject('is not a JSON object, or is truncated');
-      if (this.hasEnd) this.reject("comes after the export's last line");
-      if ('elements' in fields) this.readElements(fields, states);
-      else if (this.open !== null) this.reject(NOT_CONTINUED);
-      else if ('format' in fields) this.readHead(fields);
-      else if ('library' in fields || 'libraryBase64' in fields)
-        this.libraries.push(this.fieldBytesOf(fields, 'library'));
-      else if ('end' in fields) this.readEnd(fields);
-      else {
-        states.push({ ...this.keyOf(fields, STRING_FIELDS), value: this.fieldBytesOf(fields, 'value') });
-        this.keys++;
-      }
+    if (text === '') return;
+    const fields = isUtf8(line) ? parseObject(text) : null;
+    if (fields === null) this.rejectUnparsed(line, text);
+    if (this.hasEnd) this.reject("comes after the export's last line");
+    if ('elements' in fields) this.readElements(fields, states);
+    else if (this.open !== null) this.reject(NOT_CONTINUED);
+    else if ('format' in fields) this.readHead(fields);
+    else if ('library' in fields || 'libraryBase64' in fields)
+      this.libraries.push(this.fieldBytesOf(fields, 'library'));
+    else if ('end' in fields) this.readEnd(fields);
+    else {
+      states.push({ ...this.keyOf(fields, STRING_FIELDS), value: this.fieldBytesOf(fields, 'value') });
+      this.keys++;
     }
-    this.crc.add(line);
+    this.isEmpty = false;
+    this.crc.add(Buffer.from(`${text}\n`));
+  }
+
+  private rejectUnparsed(line: Buffer, text: string): never {
+    if (line.includes('{\0"') || line.includes('\0{\0'))
+      throw new MalformedExport('it is UTF-16 text', SAVE_AS_UTF8);
+    if (text.startsWith('{') && text.endsWith('}') && !isUtf8(line))
+      this.reject('is not valid UTF-8', SAVE_AS_UTF8);
+    if (/\}\s*\r\s*\{/.test(text))
+      throw new MalformedExport('its lines end with a carriage return only', 'convert them to LF or CRLF');
+    if (this.isEmpty && /^(?:\{$|\[)/.test(text))
+      throw new MalformedExport(
+        "it is JSON, but doesn't have one object on each line",
+        "convert it with `jq -c .`, or `jq -c '.[]'` for an array",
+      );
+    this.reject('is not a JSON object, or is truncated');
   }
 
   private readHead({ format, version }: Record<string, unknown>): void {
-    if (format !== FORMAT || this.lineNumber !== 1) this.reject('is not the first line of an export');
+    if (format !== FORMAT || !this.isEmpty) this.reject('is not the first line of an export');
     if (version !== VERSION)
       this.reject(`has version ${JSON.stringify(version)}, but this build supports version ${VERSION}`);
     this.hasHead = true;
@@ -174,8 +222,10 @@ export class ExportReader {
     if (end !== true || keys !== this.keys)
       this.reject(
         `reports a key count of ${JSON.stringify(keys)}, but the export has ${count(this.keys, 'key')}`,
+        AFTER_EDIT,
       );
-    if (crc64 !== this.crc.toString()) this.reject("has a checksum that doesn't match the previous lines");
+    if (crc64 !== this.crc.toString())
+      this.reject("has a checksum that doesn't match the previous lines", AFTER_EDIT);
     this.hasEnd = true;
   }
 
@@ -186,19 +236,26 @@ export class ExportReader {
     if (!Array.isArray(elements) || elements.length === 0)
       this.reject('must have a non-empty array in "elements"');
     if (typeof more !== 'boolean') this.reject('must have true or false in "more"');
-    const open = (this.open ??= { key: given, type, pieces: new PieceWriter(type) });
+    const open = (this.open ??= {
+      key: given,
+      type,
+      pieces: new PieceWriter(type),
+      collection: openDetached(type),
+    });
     const { key, pieces } = open;
     if (type !== open.type || key.database !== given.database || !equalBytes(key.key, given.key))
       this.reject(NOT_CONTINUED);
     for (const json of elements as unknown[]) {
       const element: Element = (Array.isArray(json) ? json : [json]).map((string) => this.stringOf(string));
       if (element.length > ELEMENT_STRINGS_MAX) this.reject('has an element with too many strings');
+      if (!open.collection.addElement(element))
+        this.reject(`has an invalid or repeated element in a ${type}: ${ELEMENT_FORMS[type]}`, FIX_LINE);
       if (!pieces.fits(element)) states.push({ ...key, ...pieces.take(false) });
       pieces.add(element);
     }
     if (more) return;
     states.push({ ...key, ...pieces.take(true) });
-    this.open = null;
+    this.close();
     this.keys++;
   }
 
@@ -241,8 +298,8 @@ export class ExportReader {
     return bytes?.toString('base64') === base64 ? bytes : null;
   }
 
-  private reject(problem: string): never {
-    throw new MalformedExport(`line ${this.lineNumber} ${problem}`);
+  private reject(problem: string, next?: string): never {
+    throw new MalformedExport(`line ${this.lineNumber} ${problem}`, next);
   }
 }
 

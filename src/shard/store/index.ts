@@ -47,6 +47,7 @@ export type { ItemRef } from './table/table.js';
 export { bytesOnlyHeldBy } from './table/tree.js';
 export { passesHyperLogLogTest } from './types/hyperloglog.js';
 export { keepItem, readPiece, releaseKept } from './types/kept-collections.js';
+export { closeDetached, openDetached } from './types/detached.js';
 export { estimateValueCharge } from './types/estimate.js';
 export { typeNameOf } from './types/value-types.js';
 export { Forest } from './table/tree.js';

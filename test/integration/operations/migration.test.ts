@@ -2,8 +2,17 @@
  * Tests `quorate import` and `export` against real Redis servers, and the steps in docs/guides/migration.md. All tests
  * share one in-process cluster. The built program runs only in tests that kill it, and for the documented steps.
  */
-import { spawn } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { execFileSync, spawn } from 'node:child_process';
+import {
+  closeSync,
+  constants,
+  createReadStream,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  writeFileSync,
+} from 'node:fs';
 import net from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { Cluster, Redis } from 'ioredis';
@@ -171,6 +180,17 @@ async function changeEverything(redis: Redis): Promise<void> {
 }
 
 describe('files', () => {
+  /** Starts an import that stalls after these lines, because nobody reads its list of skipped keys until `resume`. */
+  function stalledImport(name: string, lines: string): { importing: Running; resume: () => void } {
+    const pipe = sandbox.path(name);
+    execFileSync('mkfifo', [pipe]);
+    const reader = openSync(pipe, constants.O_RDONLY | constants.O_NONBLOCK);
+    onTestFinished(() => closeSync(reader));
+    const importing = sandbox.start(wordsOf(`import - --skipped-file ${pipe}`));
+    importing.process.stdin?.end(lines + JSON.stringify({ key: 'k'.repeat(2 ** 21), value: '' }));
+    return { importing, resume: () => void createReadStream(pipe).resume() };
+  }
+
   it('an export has all databases, bytes and expiries, and is imported as it was', async () => {
     const states = [
       stateOf('\xff\n', '\x00\x80', 15, 4_102_444_800_000),
@@ -213,11 +233,13 @@ describe('files', () => {
       async () => (await run('rules list --json')).out.includes('"appliedShards": 3'),
       'the rule is in force',
     );
-    const importing = sandbox.start(wordsOf('import -'));
-    importing.process.stdin?.write('{"key":"dropped:{a}","value":"1"}\n{"key":"kept:{a}","value":"1"}\n');
+    const { importing, resume } = stalledImport(
+      'dropping',
+      '{"key":"dropped:{a}","value":"1"}\n{"key":"kept:{a}","value":"1"}\n',
+    );
     await until(async () => (await quorate.exists('kept:{a}')) === 1, 'the keys are imported');
     await until(async () => (await quorate.exists('dropped:{a}')) === 0, 'the rule has removed one');
-    importing.process.stdin?.end();
+    resume();
     expect(await importing.ended).toMatchObject({
       code: 1,
       out: has('1 of 2 keys that were read back is missing'),
@@ -228,9 +250,10 @@ describe('files', () => {
   it('an export that fails to write leaves no file', async () => {
     await quorate.set('a', 'x'.repeat(10_000));
     const wrap = ['bash', '-c', 'trap "" XFSZ; ulimit -f 4; exec "$@"', 'bash'];
-    const ended = await sandbox.start(wordsOf('export full.jsonl'), { wrap }).ended;
+    const ended = await sandbox.start(wordsOf('export full.jsonl --scan'), { wrap }).ended;
     expect(ended).toMatchObject({ code: 1, err: has('full.jsonl cannot be written') });
-    expect(['full.jsonl', 'full.jsonl.partial'].filter((name) => existsSync(sandbox.path(name)))).toEqual([]);
+    expect((await sandbox.start(wordsOf('export full.jsonl'), { wrap }).ended).code).not.toBe(0);
+    expect(readdirSync(sandbox.path('.')).filter((name) => name.startsWith('full.jsonl'))).toEqual([]);
   });
 
   it('I5 nothing from a corrupt file is imported', async () => {
@@ -243,8 +266,7 @@ describe('files', () => {
   });
 
   it('I5 after kill -9 the cluster reports an incomplete import, and the same command finishes it', async () => {
-    const killed = sandbox.start(wordsOf('import -'));
-    killed.process.stdin?.write('{"key":"first","value":"1"}\n');
+    const killed = stalledImport('killed', '{"key":"first","value":"1"}\n').importing;
     await until(async () => (await quorate.exists('first')) === 1, 'a key is imported');
     await killed.kill();
     await expect(quorate.set('a', '1')).rejects.toThrow(
@@ -253,7 +275,8 @@ describe('files', () => {
     await expect(quorate.multi().set('a', '1').exec()).rejects.toThrow('READONLY');
     await expect(quorate.eval("return redis.call('SET', KEYS[1], 1)", 1, 'a')).rejects.toThrow('READONLY');
     expect((await run('status')).out).toContain('read-only: the import of standard input is not complete');
-    expect(await run('export')).toMatchObject({ code: 3, err: has('only some of its keys') });
+    expect(await run('export')).toMatchObject({ code: 3, err: has("doesn't have all of its keys") });
+    expect(await run('export --scan')).toMatchObject({ code: 3, err: has('only some of its keys') });
     const again = sandbox.start(wordsOf('import -'));
     again.process.stdin?.end('{"key":"second","value":"2"}\n');
     expect((await again.ended).code).toBe(0);

@@ -189,7 +189,7 @@ describe('export --format rdb', () => {
     expect([readdirSync(directory), readFileSync(file, 'utf8')]).toEqual([['dump.rdb'], 'older']);
     const { out } = await onCluster(`export ${file} --format rdb --for valkey --prefix pl --json`);
     expect(JSON.parse(out)).toMatchObject({ keys: 1, rdbVersion: 10, bytes: readFileSync(file).length });
-    for (const flags of ['--format rdb', '--for redis', '--rate 1mb'])
+    for (const flags of ['--format rdb', '--for redis', '--scan --rate 1mb', '--scan --format rdb'])
       expect((await onCluster(`export ${flags}`)).code).toBe(2);
   });
 

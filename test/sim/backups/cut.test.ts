@@ -113,6 +113,23 @@ test('an RDB export is one moment of all shards, and is not recorded as a backup
   expect([reader.hasChecksum, Math.abs(first - second), first > before]).toEqual([true, 1, true]);
 });
 
+test('an export is one moment of all shards', async () => {
+  const world = new BackupWorld(2, 1);
+  const writes = keepWriting(world, world.three[0], (n) => ['SET', n % 2 === 0 ? '{b}' : '{a}', String(n)]);
+  world.stepUntil('both keys exist', 10_000, () => writes() > 1);
+  const before = writes();
+  const { code, out } = await world.quorate('export');
+  const [first = NaN, second = NaN] = Array.from(out.matchAll(/"value":"(\d+)"/g), ([, n]) => Number(n));
+  expect([code, Math.abs(first - second), first > before]).toEqual([0, 1, true]);
+});
+
+test('an export by a user who may not take backups names --scan, and writes nothing', async () => {
+  const world = new BackupWorld(1, 1, undefined, { nodes: 1 });
+  world.ask(['ACL', 'SETUSER', 'default', '-quorate|backup']);
+  const { out, err } = await world.quorate('export');
+  expect([out, err]).toEqual(['', expect.stringMatching(/permissions of a backup.*\n.*add --scan/)]);
+});
+
 test('E237 H13 if the node taking a cut dies between rounds, reads continue and writes resume within 200 ms', () => {
   const world = new BackupWorld(3, 2);
   world.run(5_000);

@@ -61,13 +61,13 @@ test('E263 a standby’s first copy waits for the pops that have emptied a queue
   });
 });
 
-test('E263 an export waits for the pops that are unacknowledged when it starts', () => {
+test('E263 an export by scan waits for the pops that are unacknowledged when it starts', () => {
   const world = new FollowingWorld(3);
   return world.play(async (_source, target) => {
     await fillQueue(world.target, target);
     const worker = popWithoutReading(world.target, POP_ALL);
     const file = path.join(directory, 'export');
-    const { ended } = world.start(`export ${file}`);
+    const { ended } = world.start(`export ${file} --scan`);
     await world.target.sleep(4000);
     worker.destroy();
     expect(await ended).toMatchObject({ code: 0 });

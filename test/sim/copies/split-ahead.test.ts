@@ -3,7 +3,7 @@ import { closeSync, createReadStream, mkdtempSync, openSync, readSync, rmSync, w
 import os from 'node:os';
 import path from 'node:path';
 import { Readable } from 'node:stream';
-import { beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import { beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 
 import { ALL_SLOTS, QuorateError } from '../../../src/foundation/base/index.js';
 import { BulkClient } from '../../../src/client/index.js';
@@ -138,27 +138,39 @@ test('E379 so does an import of a file that is redirected to standard input, fro
   });
 });
 
-test('E385 shards split during an import from a pipe, and no key is lost', () => {
+function pipedKeys(count: number): Readable {
+  const writer = new ExportWriter();
+  const states = Array.from({ length: count }, (_, i) => stateOf(`key:${i}`, 'v'.repeat(VALUE_BYTES)));
+  return Readable.from([writer.head('source', 0), writer.lines(states), writer.end()]);
+}
+
+test('E379 so does an import from a pipe', () => {
+  const world = new FollowingWorld(1, 1);
+  return world.play(async () => {
+    await world.run('config set shards.splitBytes 1mb --yes');
+    const { code, err } = await world.start('import -', { input: () => pipedKeys(KEYS) }).ended;
+    expect([code, err]).toEqual([0, expect.stringContaining('adding 2 shards')]);
+  });
+});
+
+test('E385 shards split during an import, and no key is lost', () => {
   const world = new FollowingWorld(1);
   return world.play(async (_source, target) => {
-    await world.run('config set shards.splitBytes 1mb --yes');
     await world.run('config set internal.loadWindowMs 3000 --yes');
     const shardCount = async (): Promise<number> => (await world.run('shard list')).out.split('\n').length;
     const before = await shardCount();
     let added = 0;
-    async function* chunks(): AsyncGenerator<Uint8Array> {
-      const writer = new ExportWriter();
-      yield writer.head('source', 0);
-      for (let batch = 0; batch < 80; batch++) {
-        yield writer.lines(
-          Array.from({ length: 10 }, (_, i) => stateOf(`key:${batch}:${i}`, 'v'.repeat(VALUE_BYTES))),
-        );
-        await world.target.sleep(250);
-      }
+    const write = Reflect.get(BulkClient.prototype, 'write');
+    const slowed = vi.spyOn(BulkClient.prototype, 'write');
+    onTestFinished(() => slowed.mockRestore());
+    slowed.mockImplementation(async function (this: BulkClient, states, writer) {
+      // The limit comes too late for the splits before the import.
+      if (slowed.mock.calls.length === 1) await world.run('config set shards.splitBytes 1mb --yes');
+      await world.target.sleep(25 * states.length);
       added = (await shardCount()) - before;
-      yield writer.end();
-    }
-    const { code, err } = await world.start('import -', { input: () => Readable.from(chunks()) }).ended;
+      return write.call(this, states, writer);
+    });
+    const { code, err } = await world.start('import -', { input: () => pipedKeys(800) }).ended;
     expect(code, err).toBe(0);
     expect(added).toBeGreaterThan(1);
     expect(Object.keys(await world.keysOf(target))).toHaveLength(800);

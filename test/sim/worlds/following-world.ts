@@ -49,6 +49,7 @@ export class FollowingWorld {
     };
     this.loading.add(control);
     const connect: CliDeps['connect'] = async (options, cluster) => {
+      this.loading.delete(control);
       const world = cluster === 'other' ? source : target;
       const cache = await world.connect({ deadline: options.deadline ?? '5s' });
       kills.push(() => world.loop.kill(world.ownerOf(cache)));

@@ -3,9 +3,11 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { Readable } from 'node:stream';
+import { gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 
 import { entriesOf } from '../../../../src/operations/copies/file-entries.js';
+import { ALL_KEYS } from '../../../../src/operations/copies/key-prefixes.js';
 import { ExportWriter } from '../../../../src/operations/copies/json-lines.js';
 import { StateFile } from '../../../../src/operations/copies/state-file.js';
 import { checkEntries } from '../../../../src/operations/copies/file-import.js';
@@ -209,7 +211,7 @@ describe('an RDB file', () => {
       let found = false;
       await checkEntries(
         entriesOf('it', Readable.from([bytes]), (_, isWarning) => (found ||= isWarning)),
-        null,
+        { choice: null, prefixes: ALL_KEYS },
         { placements: NO_PLACEMENTS, clusterMs: 0 },
       );
       return found;
@@ -250,6 +252,21 @@ describe('an export', () => {
     expect(await unnoticed(golden)).toEqual([`cut ${golden.length - 1}`]);
   });
 
+  it('is the same with a byte order mark, CRLF line ends and blank lines', async () =>
+    expect(await read(Buffer.from(`\ufeff\r\n${GOLDEN.export.replaceAll('\n', ' \r\n\r\n')}`))).toEqual(
+      states,
+    ));
+
+  it.each([
+    ['UTF-16', Buffer.from(`\ufeff${GOLDEN.export}`, 'utf16le')],
+    ['UTF-16', Buffer.from(GOLDEN.export, 'utf16le').swap16()],
+    ['not valid UTF-8', Buffer.from(GOLDEN.export, 'latin1')],
+    ['carriage return only', Buffer.from(GOLDEN.export.replaceAll('\n', '\r'))],
+    ['compressed with gzip', gzipSync(golden)],
+  ])('is rejected with the cause: %s', async (cause, bytes) =>
+    expect(await problemOf(bytes)).toContain(cause),
+  );
+
   it.each([
     ['{"format":"quorate-export","version":2}', 'line 1 has version 2, but this build supports version 1'],
     ['{"key":"a","value":"1"}\n{"key":"b"}', 'line 2 must have either a string in "value"'],
@@ -267,6 +284,16 @@ describe('an export', () => {
       '{"key":"a","type":"set","elements":["1"],"more":true}\n{"key":"b","type":"set","elements":["2"]}',
       'line 2 does not continue',
     ],
+    [' \r\n\n', 'it is empty'],
+    ['\ufeff', 'it is empty'],
+    ['{"key":"a","type":"hash","elements":["name","Ada"]}', 'each must be ["FIELD","VALUE"]'],
+    ['{"key":"a","type":"zset","elements":[["m","high"]]}', 'invalid or repeated element in a zset'],
+    ['{"key":"a","type":"stream","elements":[["entry","x"]]}', 'invalid or repeated element in a stream'],
+    [
+      '{"key":"a","type":"set","elements":["1"],"more":true}\n{"key":"a","type":"set","elements":["1"]}',
+      'line 2 has an invalid or repeated element',
+    ],
+    ['{\n  "key": "a"\n}', "doesn't have one object on each line"],
     ['{"key":"a","value":"1"}\r\n\n{"key":"b","value":""}', 'accepted'],
   ])('%s: %s', async (text, problem) => expect(await problemOf(Buffer.from(text))).toContain(problem));
 });
