@@ -363,3 +363,16 @@ it.each([
   expect(found(threshold)).not.toContain(kind);
   expect(found(threshold * 1.1)).toContain(kind);
 });
+
+it('advises a split instead of more memory for a shard at its size limit, before lesser problems', () => {
+  const facts = makeFacts('quorate_erasure_overdue_seconds 5\n');
+  const fullShards = [{ shard: 2, limit: 'size', isClusterLimit: false, isNodeFull: false }];
+  const nodes = facts.nodes.map((node) => ({
+    ...node,
+    status: makeStatus(node.id, { json: JSON.stringify({ fullShards }) }),
+  }));
+  expect(found({ ...facts, nodes })).toEqual([
+    'problem: the cluster is rejecting writes: shard 2 reached the size limit of 3.5 GiB | quorate shard split 2',
+    expect.stringContaining('quorate erase'),
+  ]);
+});
