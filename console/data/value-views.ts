@@ -137,7 +137,9 @@ async function sdkViews(stored: Uint8Array, { kind, value }: DecodedSdkValue): P
   const payload = await openSdkPayload(stored);
   if (payload.format === undefined) return plainViews(payload.bytes, payload.replace);
   const text = formatValue(value, payload.bytes.length);
-  return [textView('Decoded', bytesOfText(text), storeDecoded(text, payload.format.encode, payload))];
+  const decoded = textView('Decoded', bytesOfText(text), storeDecoded(text, payload.format.encode, payload));
+  const encoded = plainViews(payload.bytes, "these are the codec's own bytes");
+  return [decoded, ...encoded.filter(({ name }) => name !== 'JSON')];
 }
 
 function storeDecoded(

@@ -143,6 +143,7 @@ it("edits the value in an SDK envelope, and keeps the envelope's other fields", 
     encodeEnvelope({ ...fields, codec: 'msgpack', payload: msgpackFormat.encode({ a: 'old' }) }),
   );
   const versioned = await edit(encodeShapes([{ version: '2', entry }]), 'Decoded', 'old', 'new');
+  expect((await viewOf(versioned, 'Hex')).bytes).toEqual(msgpackFormat.encode({ a: 'new' }));
   expect(await decodeSdkValue(versioned)).toMatchObject({
     value: { a: 'new' },
     versions: ['2'],
