@@ -315,7 +315,7 @@ class Following {
     for (; !ended.aborted; await ports.sleep(POLL_MS)) {
       const { applied } = mirror;
       const isFirst = applied !== null && this.completeAtMs === 0;
-      if (isFirst) await claim.checkWritten(counts);
+      if (isFirst) await mirror.betweenWrites(() => claim.checkWritten(counts));
       this.completeAtMs = applied?.completeAtMs ?? this.completeAtMs;
       const report = async (): Promise<void> => {
         dueMs = ports.monoMs() + REPORT_MS;

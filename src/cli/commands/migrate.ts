@@ -146,7 +146,7 @@ function pauseText({
     psync: `about ${pause}, because the source allows PSYNC`,
     notifications: `about ${pause}, as long as keyspace notifications account for all writes; otherwise up to about ${compared}, to compare values`,
     unknown: `up to about ${compared}, to compare values; a few seconds if all keyspace notifications are enabled, which could not be checked`,
-    comparison: `up to about ${compared}, to compare ${compares}, because keyspace notifications don't account for all writes; with notify-keyspace-events EA and INFO commandstats, it is a few seconds`,
+    comparison: `up to about ${compared}, to compare ${compares}, because keyspace notifications don't account for all writes; check that notify-keyspace-events is EA`,
   };
   return `write pause for --follow and \`quorate promote\`: ${texts[follows]}`;
 }

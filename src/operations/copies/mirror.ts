@@ -80,7 +80,7 @@ type Scan = AsyncGenerator<number>;
 
 /**
  * Why keys are read. `groups` rereads streams that may have changed, and writes only those that have. `prune` deletes the
- * keys that the source doesn't have, and `expiries` also copies those whose expiry differs.
+ * keys that the source doesn't have, and `expiries` copies those that the target lacks, or has with another expiry.
  */
 type Purpose = 'change' | 'groups' | 'copy' | 'prune' | 'expiries';
 
@@ -169,27 +169,34 @@ export class Mirror {
   }
 
   /** Copies all these keys. If a copy with the same name is in progress, it starts over. */
-  copy(name: string, pages: AsyncIterable<KeyPage>): void {
-    this.scans.set(`copy ${name}`, this.scan(pages, 'copy'));
+  copy(name: string, pages: AsyncIterable<KeyPage>, purpose: 'copy' | 'expiries' = 'copy'): void {
+    this.scans.set(`${purpose} ${name}`, this.scan(pages, purpose));
   }
 
   /**
    * Deletes the target's keys in these slots that the source doesn't have. Returns false, and skips the scan of the
    * target, if other writers also store keys there.
    */
-  prune(slots: SlotRange, purpose: 'prune' | 'expiries' = 'prune'): boolean {
+  prune(slots: SlotRange): boolean {
     const { target } = this;
     // Keys that couldn't be copied aren't in the target, so a scan won't find them. Read them again to learn whether
     // the source has deleted them.
     for (const { database, key } of target.counts.skippedKeys()) this.onChanged(database, key);
     if (target.isExclusive && (this.hasRead || !target.isEmpty))
-      this.scans.set(`${purpose} ${slots.firstSlot}`, this.scan(target.keysIn(slots), purpose));
+      this.scans.set(`prune ${slots.firstSlot}`, this.scan(target.keysIn(slots), 'prune'));
     return target.isExclusive;
   }
 
   /** Writes entries from a snapshot. The source must then report all changes made after that snapshot. */
   load(entries: readonly SourceEntry[]): Promise<void> {
     return this.inTurn(() => this.target.write(entries, false));
+  }
+
+  /** Runs `read` between two writes. The client would fail a write whose retry a later read of its key has overtaken. */
+  betweenWrites(read: () => Promise<void>): Promise<void> {
+    return new Promise(
+      (resolve, reject) => void this.inTurn(() => read().then(resolve, reject)).catch(reject),
+    );
   }
 
   /** Runs until the signal fires or something fails. */
@@ -282,16 +289,14 @@ export class Mirror {
   }
 
   private async transfer({ database, keys }: KeyPage, purpose: Purpose): Promise<void> {
-    const isPruning = purpose === 'prune' || purpose === 'expiries';
-    const needsValues = !isPruning || this.source.readExpiries === undefined;
+    const isCheck = purpose === 'prune' || purpose === 'expiries';
+    const needsValues = !isCheck || this.source.readExpiries === undefined;
     for (let done = 0; done < keys.length;) {
       const batch = keys.slice(done, done + (needsValues ? this.batchKeys : BATCH_KEYS_MAX));
       done += batch.length;
       await this.inTurn(() => {
         this.hasRead = true;
-        return isPruning
-          ? this.pruneBatch(database, batch, purpose)
-          : this.copyBatch(database, batch, purpose);
+        return isCheck ? this.checkBatch(database, batch, purpose) : this.copyBatch(database, batch, purpose);
       });
     }
   }
@@ -315,7 +320,7 @@ export class Mirror {
     if (this.noteLarge(entries) && purpose === 'change') this.largeSpentMs += target.nowMs - beganMs;
   }
 
-  private async pruneBatch(database: number, keys: readonly Uint8Array[], purpose: Purpose): Promise<void> {
+  private async checkBatch(database: number, keys: readonly Uint8Array[], purpose: Purpose): Promise<void> {
     const { source, target } = this;
     const [entries, expiries] = await Promise.all([
       source.readExpiries?.(database, keys) ?? this.read(database, keys),

@@ -46,7 +46,7 @@ export class PromotionRequests {
     if (check?.isWritten === true) return this.answer(CHECK.written);
     if (check === null || completeAtMs <= (this.untilMs ?? check.sinceMs)) return this.poll();
     if (this.untilMs === null) {
-      await deps.claim.checkWritten(deps.counts);
+      await this.mirror.betweenWrites(() => deps.claim.checkWritten(deps.counts));
       this.untilMs = Math.max(check.sinceMs + QUIET_MS, deps.wallMs());
     } else {
       await report();

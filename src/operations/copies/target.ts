@@ -98,18 +98,18 @@ export class Target {
 
   /** Returns what the target has for these source keys. */
   async read(database: number, keys: readonly Uint8Array[]): Promise<KeyState[]> {
-    const own = this.options.choice?.to ?? database;
-    return own < DATABASES.length
-      ? this.store.read(
-          own,
-          keys.filter(({ length }) => length <= KEY_BYTES_MAX),
-        )
-      : [];
+    return this.store.read(...this.storable(database, keys));
   }
 
-  /** Returns the expiries of those of the target's own keys that still exist. */
+  /** Returns the expiries of those source keys that the target has. */
   expiriesOf(database: number, keys: readonly Uint8Array[]): Promise<Map<Uint8Array, number>> {
-    return this.store.expiriesOf(this.options.choice?.to ?? database, keys);
+    return this.store.expiriesOf(...this.storable(database, keys));
+  }
+
+  /** Returns the target's database, and those of the source keys that it can have. */
+  private storable(database: number, keys: readonly Uint8Array[]): [number, Uint8Array[]] {
+    const own = this.options.choice?.to ?? database;
+    return [own, own < DATABASES.length ? keys.filter(({ length }) => length <= KEY_BYTES_MAX) : []];
   }
 
   /**

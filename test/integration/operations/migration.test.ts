@@ -604,6 +604,35 @@ describe.skipIf(!hasOldRedis())('a running Redis', () => {
     },
   );
 
+  it('that reports no TTL changes has a key copied again that has expired only in the cluster', async () => {
+    const { url, redis } = await startRedis(...MANAGED, '--notify-keyspace-events', 'E$');
+    await redis.set('session', 1, 'EX', 1000);
+    const follower = start(`import ${url} --follow`);
+    await until(() => follower.notes.join().includes('the copy is complete'), 'the first copy');
+    await redis.multi().set('session', 2, 'PX', 1500).set('last', 1).exec();
+    await until(async () => (await quorate.exists('last')) === 1, 'the short TTL is copied');
+    // If the key is gone already, this changes nothing.
+    await redis.persist('session');
+    await until(async () => (await quorate.pttl('session')) < 0, 'the copy has no TTL left');
+    expect((await run('promote')).code).toBe(0);
+    expect(await keysOfCluster(bulk)).toEqual(await keysOfRedis(redis));
+    await follower.ended;
+  });
+
+  it('whose writes are paused is complete without the expired keys that it still counts', async () => {
+    const { url, redis } = await startRedis('--enable-debug-command', 'yes');
+    await redis.call('DEBUG', 'SET-ACTIVE-EXPIRE', 0);
+    await redis
+      .multi()
+      .set('kept', 1)
+      .set('brief', 1, 'PX', 1)
+      .call('CLIENT', 'PAUSE', 600_000, 'WRITE')
+      .exec();
+    await until(async () => (await redis.exists('brief')) === 0, 'the key has expired');
+    expect(await redis.dbsize()).toBe(2);
+    expect(await run(`import ${url} --method scan`)).toMatchObject({ code: 0, out: has('imported 1 key') });
+  });
+
   it('has the pause of its promotion forecast by a dry run', async () => {
     const forecastOf = async (isWritten: boolean, ...settings: string[]): Promise<string> => {
       const { url, redis } = await startRedis(...settings);

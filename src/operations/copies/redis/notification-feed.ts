@@ -5,7 +5,6 @@
  * following, and at once for a promotion.
  */
 import { QuorateError } from '../../../foundation/base/errors/index.js';
-import { ALL_SLOTS } from '../../../foundation/base/index.js';
 import { durationText } from '../../text.js';
 import { scopesText } from './notification-ledger.js';
 import { NOTIFICATIONS_SETTING, NotificationStream, type Interval } from './notification-stream.js';
@@ -23,6 +22,8 @@ interface Comparison {
   /** When it was last seen running. */
   runningMs: number;
   isRunning: boolean;
+  /** The first one mostly writes, so its duration says little about the next one's. */
+  readonly isFirst: boolean;
 }
 
 export class NotificationFeed implements ServerFeed {
@@ -103,11 +104,11 @@ export class NotificationFeed implements ServerFeed {
     if (isUnreported && hasWrites(activity)) mirror.onWritten(this.heardUpToMs);
   }
 
-  private doubtsToCompare({ beganMs, runningMs, isRunning }: Comparison, atMs: number): Set<Scope> {
+  private doubtsToCompare({ beganMs, runningMs, isRunning, isFirst }: Comparison, atMs: number): Set<Scope> {
     const { mirror } = this.deps;
     const { ledger } = this.stream;
     if (mirror.isCheckingAt(atMs)) return ledger.doubtsSince(Infinity);
-    const pauseMs = Math.max(RESCAN_MS_MIN, RESCAN_FACTOR * (runningMs - beganMs));
+    const pauseMs = Math.max(RESCAN_MS_MIN, isFirst ? 0 : RESCAN_FACTOR * (runningMs - beganMs));
     return isRunning || atMs < runningMs + pauseMs ? new Set() : ledger.doubtsSince(atMs - RESCAN_MS_MIN);
   }
 
@@ -116,9 +117,15 @@ export class NotificationFeed implements ServerFeed {
     const { deps, comparison } = this;
     const scopes = comparison?.isRunning === true ? doubts.union(comparison.scopes) : doubts;
     this.stream.ledger.onCompared(scopes);
-    this.comparison = { scopes, beganMs: atMs, runningMs: atMs, isRunning: true };
-    if (scopes.has('keys')) deps.mirror.prune(ALL_SLOTS, 'expiries');
-    else deps.prune();
+    this.comparison = {
+      scopes,
+      beganMs: atMs,
+      runningMs: atMs,
+      isRunning: true,
+      isFirst: comparison === null,
+    };
+    deps.prune();
+    if (scopes.has('keys') && !scopes.has('all')) deps.copyExpiries();
     deps.copyAll(
       scopes.has('all') ? undefined : [...scopes].filter((scope) => scope !== 'keys' && scope !== 'all'),
     );
@@ -139,7 +146,7 @@ export class NotificationFeed implements ServerFeed {
     if (scopes.size === 0) return;
     for (const scope of scopes) announced.add(scope);
     deps.note(
-      `the notifications of ${deps.address} don't account for all of its writes. If that goes on, the promotion will compare ${scopesText(scopes)} while writes are paused; to avoid that, ${ENABLE}`,
+      `the notifications of ${deps.address} don't account for all of its writes: either those changed nothing, or their notifications are off. If that goes on, the promotion will compare ${scopesText(scopes)} while writes are paused. If you haven't yet, ${ENABLE}`,
     );
   }
 

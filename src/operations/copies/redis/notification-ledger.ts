@@ -8,7 +8,7 @@
 import type { Activity, EventClass, Scope } from './server-activity.js';
 
 const CLASSES_OF_EVENTS: readonly (readonly [RegExp, EventClass | null])[] = [
-  [/^(expired|new|keymiss|overwritten|type_changed)$/, null],
+  [/^(new|keymiss|overwritten|type_changed)$/, null],
   [/^(del|expire|persist|(rename|move|copy)_(from|to)|restore)$/, 'g'],
   [/^(set|setrange|setbit|append|incrby|incrbyfloat|pfadd)$/, '$'],
   [/^([lr](push|pop)|linsert|lset|lrem|ltrim|sortstore)$/, 'l'],
@@ -17,6 +17,7 @@ const CLASSES_OF_EVENTS: readonly (readonly [RegExp, EventClass | null])[] = [
   [/^(z(add|incr|rem|rembyscore|rembyrank|rembylex|popmin|popmax|\w+store)|geo\w+store)$/, 'z'],
   [/^x(add|del|trim|setid|group-\w+)$/, 't'],
   [/^evicted$/, 'e'],
+  [/^expired$/, 'x'],
 ];
 /** Notifications that no client's write has caused. */
 const OWN_EVENTS = new Set(['expired', 'hexpired', 'evicted', 'keymiss']);

@@ -3,6 +3,7 @@
  * their keys, and reads each key from the server that owns it.
  */
 import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 import { count } from '../../text.js';
 import { QuorateError } from '../../../foundation/base/errors/index.js';
@@ -341,6 +342,8 @@ function unavailable(message: string, next = 'check the source'): QuorateError {
 }
 
 const SCAN_COUNT = '2000';
+/** A server whose counters don't change for this long may have its writes paused. */
+const STILL_MS = 250;
 /** Databases with higher numbers are found only through INFO. */
 const PROBED_DATABASES_MAX = 1024;
 const NO_SUCH_DATABASE = /^ERR .*(out of range|invalid DB index|not allowed in cluster mode)/i;
@@ -381,7 +384,13 @@ export async function* scanKeys(
       yield { database, keys: page.keys };
     } while (cursor !== '0');
     if (type !== undefined) continue;
-    const doubt = doubtOf(seen, before, await censusOf(connection, database));
+    const after = await censusOf(connection, database);
+    let doubt = doubtOf(seen, before, after, before.isReplica);
+    if (doubt !== null && before.expiring > 0) {
+      await sleep(STILL_MS);
+      const isStill = (await censusOf(connection, database)).changes.join() === after.changes.join();
+      doubt = doubtOf(seen, before, after, before.isReplica || isStill);
+    }
     const place = `database ${database} of ${connection.address}`;
     target.counts.setWarning(place, doubt && `keys may be missing from ${place}: ${doubt}`);
   }
@@ -458,8 +467,8 @@ export async function databaseSizesOf(
 interface Census {
   /** The number of keys in the database. NaN if the server doesn't report it. */
   readonly keys: number;
-  /** Keys that DBSIZE may count but SCAN hides, because a replica keeps expired keys until its primary deletes them. */
-  readonly hidden: number;
+  readonly expiring: number;
+  readonly isReplica: boolean;
   /** Counters that increase when keys are added or removed. */
   readonly changes: readonly number[];
 }
@@ -474,19 +483,24 @@ async function censusOf(connection: RedisConnection, database: number): Promise<
   const isListedAsEmpty = keys === undefined && sections[0]?.size !== 0;
   return {
     keys: typeof size === 'number' ? size : isListedAsEmpty ? 0 : Number(keys),
-    hidden: info.get('role') === 'slave' ? Number(expiring) : 0,
+    expiring: Number(expiring),
+    isReplica: info.get('role') === 'slave',
     changes: ['rdb_changes_since_last_save', 'expired_keys', 'evicted_keys'].map(
       (name) => Number(info.get(name)) || 0,
     ),
   };
 }
 
-function doubtOf(seen: number, before: Census, after: Census): string | null {
+/** A replica or a paused server `keepsExpired` keys, which DBSIZE counts and SCAN hides. */
+function doubtOf(seen: number, before: Census, after: Census, keepsExpired: boolean): string | null {
   const counted = Math.min(before.keys, after.keys);
   if (Number.isNaN(counted)) return 'the server rejects DBSIZE, so the scan could not be verified';
   // Each change during the scan can account for one missing key. A counter that was reset can account for any number.
   const growth = after.changes.map((now, i) => now - (before.changes[i] ?? 0));
-  const explained = growth.reduce((sum, grown) => sum + (grown < 0 ? Infinity : grown), before.hidden);
+  const explained = growth.reduce(
+    (sum, grown) => sum + (grown < 0 ? Infinity : grown),
+    keepsExpired ? before.expiring : 0,
+  );
   return seen + explained >= counted
     ? null
     : `SCAN returned ${count(seen, 'key')}, but DBSIZE reports ${counted}`;

@@ -217,6 +217,7 @@ export class RedisSource implements Source {
         // A feed prunes once before its first copy. Any later call is for deletions that it has missed.
         hasCopied = true;
       },
+      copyExpiries: () => mirror.copy(address, pages(), 'expiries'),
       copyAll: (types) => mirror.copy(address, pages(types)),
     };
   }

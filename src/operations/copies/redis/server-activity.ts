@@ -6,7 +6,7 @@ import { COMMANDS } from '../../../shard/kv/index.js';
 import { listOf, textOf, type RedisConnection } from './redis-connection.js';
 
 /** The letters of `notify-keyspace-events`. `d` stands for every command that Quorate doesn't know. */
-export type EventClass = '$' | 'l' | 's' | 'h' | 'z' | 't' | 'g' | 'e' | 'd';
+export type EventClass = '$' | 'l' | 's' | 'h' | 'z' | 't' | 'g' | 'e' | 'x' | 'd';
 export type ValueType = 'string' | 'list' | 'set' | 'hash' | 'zset' | 'stream';
 /** What must be compared after an unreported write: one type's values, which keys exist and their expiries, or all. */
 export type Scope = ValueType | 'keys' | 'all';
@@ -81,6 +81,7 @@ interface Counters {
   /** The successful calls of each command. */
   readonly calls: ReadonlyMap<string, number>;
   readonly evictions: number;
+  readonly expiries: number;
   /** The count of changes, just before and just after the other counters were read. */
   readonly changesBefore: Changes;
   readonly changesAfter: Changes;
@@ -91,11 +92,12 @@ interface Changes {
   readonly count: number;
   /** Changes with each save, which lowers the count. */
   readonly save: string;
+  /** Whether the server is known to count them. Some services always report 0. */
+  readonly isKept: boolean;
 }
 
 export class ServerActivity {
   private last: Counters | null = null;
-  /** Some services always report 0 changes. */
   private countsChanges = false;
   private readonly effects = new Map<string, readonly Effect[]>();
 
@@ -106,7 +108,7 @@ export class ServerActivity {
     const now = await this.readCounters();
     const last = this.last ?? { ...now, changesBefore: now.changesAfter };
     this.last = now;
-    this.countsChanges ||= now.changesAfter.count > 0;
+    this.countsChanges ||= now.changesAfter.isKept;
     const growth = now.changesAfter.count - last.changesBefore.count;
     const isComparable = this.countsChanges && now.changesAfter.save === last.changesBefore.save;
     const changes = !isComparable || !(growth >= 0) ? 'unknown' : growth === 0 ? 'none' : 'some';
@@ -122,6 +124,9 @@ export class ServerActivity {
     for (const [name, count] of changes === 'none' ? [] : called)
       for (const [eventClass, scope] of await this.effectsOf(name))
         writes.push({ eventClass, scope, count, areCertain: CERTAIN.has(name) });
+    // A write with an expiry in the past deletes its key, which Valkey reports only as an expiry.
+    if (now.expiries > last.expiries && writes.length > 0)
+      writes.push({ eventClass: 'x', scope: 'keys', count: now.expiries - last.expiries, areCertain: false });
     // A client can't delete an evicted key anymore, so its copy would stay after an invalidation.
     if (now.evictions > last.evictions)
       writes.push({
@@ -147,18 +152,22 @@ export class ServerActivity {
     const readChanges = async (): Promise<Changes> => {
       const info = await connection.info('persistence');
       const save = `${info.get('rdb_last_save_time')} ${info.get('rdb_saves')}`;
-      return { count: Number(info.get('rdb_changes_since_last_save')), save };
+      const count = Number(info.get('rdb_changes_since_last_save'));
+      return { count, save, isKept: count > 0 || Number(info.get('rdb_saves')) > 0 };
     };
     const changesBefore = await readChanges();
     const lines = await connection.info('commandstats');
-    const evictions = Number((await connection.info('stats')).get('evicted_keys')) || 0;
+    const stats = await connection.info('stats');
+    const [evictions = 0, expiries = 0] = ['evicted_keys', 'expired_keys'].map(
+      (name) => Number(stats.get(name)) || 0,
+    );
     const calls = new Map(
       Array.from(lines, ([name, line]): [string, number] => {
         const field = (pattern: RegExp): number => Number(pattern.exec(line)?.[1] ?? 0);
         return [name.replace('cmdstat_', ''), field(/\bcalls=(\d+)/) - field(/failed_calls=(\d+)/)];
       }),
     );
-    return { calls, evictions, changesBefore, changesAfter: await readChanges() };
+    return { calls, evictions, expiries, changesBefore, changesAfter: await readChanges() };
   }
 
   private async effectsOf(name: string): Promise<readonly Effect[]> {

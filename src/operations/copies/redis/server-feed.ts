@@ -17,6 +17,8 @@ export interface ServerFeedDeps {
   prune(): void;
   /** Copies this server's keys of these types, by default of all. */
   copyAll(types?: readonly string[]): void;
+  /** Copies those of this server's keys that the target lacks, or has with another expiry. */
+  copyExpiries(): void;
 }
 
 export interface ServerFeed {

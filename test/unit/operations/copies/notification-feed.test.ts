@@ -15,12 +15,13 @@ interface Step {
   readonly events?: string;
   readonly changes?: number;
   readonly evictions?: number;
+  readonly expiries?: number;
 }
 
 /** Returns once the first copy has begun. */
 async function openFeed({ isExclusive = true, isCounted = true, setting = '', changes = 1 } = {}) {
   const calls: Record<string, number> = isCounted ? { info: 100, flushdb: 1, 'config|set': 1 } : {};
-  let evictions = 0;
+  let [evictions, expiries] = [0, 0];
   const setWarning = vi.fn();
   const replies: Buffer[][] = [];
   const compared: string[] = [];
@@ -29,7 +30,10 @@ async function openFeed({ isExclusive = true, isCounted = true, setting = '', ch
   const sections = (): Record<string, [string, string][]> => ({
     commandstats: Object.entries(calls).map(([name, count]) => [`cmdstat_${name}`, `calls=${count},usec=1`]),
     persistence: [['rdb_changes_since_last_save', String(changes)]],
-    stats: [['evicted_keys', String(evictions)]],
+    stats: [
+      ['evicted_keys', String(evictions)],
+      ['expired_keys', String(expiries)],
+    ],
   });
   const connection = {
     call: () => Promise.resolve([]),
@@ -55,7 +59,6 @@ async function openFeed({ isExclusive = true, isCounted = true, setting = '', ch
   const target = { isExclusive, wantsKey: () => true, counts: { setWarning } };
   const mirror = new Mirror({} as Source, target as unknown as Target, () => Promise.resolve());
   const onGroupsChanged = vi.spyOn(mirror, 'onGroupsChanged');
-  vi.spyOn(mirror, 'prune').mockImplementation(() => compared.push('keys') > 0);
   const deps = {
     address: 'redis:6379',
     servers: { at: () => Promise.resolve(connection), connectTo: () => Promise.resolve(connection) },
@@ -63,6 +66,7 @@ async function openFeed({ isExclusive = true, isCounted = true, setting = '', ch
     signal: new AbortController().signal,
     note: () => undefined,
     prune: () => undefined,
+    copyExpiries: () => compared.push('keys'),
     copyAll: (types = ['all']) => compared.push(...types),
   };
   const feed = await NotificationFeed.open(deps as unknown as ServerFeedDeps);
@@ -79,6 +83,7 @@ async function openFeed({ isExclusive = true, isCounted = true, setting = '', ch
       for (const [name, count] of Object.entries(step.calls ?? {})) calls[name] = (calls[name] ?? 0) + count;
       changes += step.changes ?? 0;
       evictions += step.evictions ?? 0;
+      expiries += step.expiries ?? 0;
       for (const event of step.events?.split(' ') ?? [])
         replies.push(['pmessage', '', `__keyevent@0__:${event}`, 'key'].map((text) => Buffer.from(text)));
       vi.advanceTimersByTime(250);
@@ -124,6 +129,9 @@ test.for<[string, Step[], string[]]>([
     [{ calls: { sinterstore: 1 }, events: 'sinterstore', changes: 1 }],
     ['keys'],
   ],
+  ['a write that may have made its key expire', [{ ...SET, expiries: 1 }], ['keys']],
+  ['a reported expiry beside a write', [{ ...SET, events: 'set expired', expiries: 1 }], []],
+  ['an expiry without a write', [{ expiries: 1 }], []],
   ['an unreported eviction', [{ evictions: 1 }], ['keys']],
   ['a reported eviction', [{ evictions: 1, events: 'evicted' }], []],
   ['an unknown command', [beside({ 'json.set': 1 })], ['all']],
