@@ -11,7 +11,7 @@ export {
   type ShardSlots,
 } from './bulk-client.js';
 export { hashTagOf } from './keys-and-values.js';
-export { writeWithCurrentTags, type CopiedValue } from './tag-renewal.js';
+export { writeWithCurrentTags, type CopiedValue, type ExclusiveMarkers } from './tag-renewal.js';
 export { TagSweep } from './tag-sweep.js';
 export { BatchError } from './calls/batch-call.js';
 export type { ClientPorts } from './client-deps.js';

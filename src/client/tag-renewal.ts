@@ -1,8 +1,8 @@
 /**
- * Gives copied values the generations that their tags have in a cluster that is serving clients
+ * Gives copied values the generations that their tags have in a cluster that already has data
  * (docs/decisions/0056-restores.md#tagged-values). It isn't part of the SDK's public API.
  */
-import { concatBytes, decodeUtf8, EMPTY_BYTES } from '../foundation/base/index.js';
+import { concatBytes, decodeUtf8, EMPTY_BYTES, encodeUtf8, MARKER_PREFIX } from '../foundation/base/index.js';
 import { MalformedMessage } from '../foundation/base/protobuf/index.js';
 import {
   decodeEntry,
@@ -10,12 +10,15 @@ import {
   envelopeLengthOf,
   type StoredTag,
 } from '../foundation/cache-codec/index.js';
+import type { KeyState } from './bulk-client.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import type { ClientDeps } from './client-deps.js';
 import {
   confirmMarkers,
   generationIn,
   isTooLateFor,
+  markerKey,
+  markerNeededFor,
   takeMarkers,
   tagStateOf,
   type TaggedValue,
@@ -36,7 +39,16 @@ interface Take {
   readonly tag: string;
   /** The one that lives longest. */
   value: TaggedValue;
+  generation?: bigint;
   taken?: TakenMarkers;
+}
+
+/** The markers in a cluster that is read-only for everyone but the copy. */
+export interface ExclusiveMarkers {
+  /** On the cluster's clock. */
+  readonly nowMs: number;
+  read(keys: readonly Uint8Array[]): Promise<KeyState[]>;
+  write(states: readonly KeyState[]): Promise<void>;
 }
 
 /**
@@ -48,6 +60,7 @@ export async function writeWithCurrentTags(
   values: readonly CopiedValue[],
   markerOf: (tag: string) => string | undefined,
   write: (renewed: readonly Uint8Array[]) => Promise<void>,
+  exclusive: ExclusiveMarkers | null = null,
 ): Promise<void> {
   const deps = ConnectedClient.depsOf(client);
   const takes = new Map<string, Take>();
@@ -59,19 +72,54 @@ export async function writeWithCurrentTags(
     return () =>
       withTags(
         bytes,
-        own.map(({ tag, taken }, i) => {
-          const generation = BigInt((taken?.tags[0] as StoredTag).generation);
-          return { name: tag, generation: states[i] === 'soft' ? generation - 1n : generation };
-        }),
+        own.map(({ tag, generation }, i) => ({
+          name: tag,
+          generation: (generation as bigint) - (states[i] === 'soft' ? 1n : 0n),
+        })),
       );
   });
-  await forEach([...takes.values()], async (take) => {
-    take.taken = await takeMarkers(deps, [take.tag], take.value, take.value.ttlMs, {}, false);
-  });
+  if (exclusive !== null) await takeExclusively(deps, [...takes.values()], exclusive);
+  else
+    await forEach([...takes.values()], async (take) => {
+      take.taken = await takeMarkers(deps, [take.tag], take.value, take.value.ttlMs, {}, false);
+      take.generation = BigInt((take.taken.tags[0] as StoredTag).generation);
+    });
   await write(plans.map((plan) => plan()));
   await forEach([...takes.values()], async ({ taken, value }) => {
     if (taken !== undefined && isTooLateFor(deps, taken)) await confirmMarkers(deps, taken, value);
   });
+}
+
+/** Nobody can invalidate or sweep a tag meanwhile, so the writes need no comparisons. */
+async function takeExclusively(
+  deps: ClientDeps,
+  takes: readonly Take[],
+  markers: ExclusiveMarkers,
+): Promise<void> {
+  const byTag = Map.groupBy(takes, ({ tag }) => tag);
+  const states = await markers.read(Array.from(byTag.keys(), (tag) => encodeUtf8(markerKey(tag))));
+  const nowMs = Math.ceil(markers.nowMs);
+  const changed = new Map<string, KeyState>();
+  for (const { database, key, value, piece, expiresAtMs } of states) {
+    if (piece?.isFirst === false) continue;
+    const tag = decodeUtf8(key).slice(MARKER_PREFIX.length);
+    let found = {
+      value: value === null || piece !== undefined ? '' : decodeUtf8(value),
+      ttlMs: expiresAtMs === 0 ? Infinity : expiresAtMs - nowMs,
+    };
+    for (const take of byTag.get(tag) ?? []) {
+      const needed = markerNeededFor(deps, take.value, take.value.ttlMs, found);
+      take.generation = needed.generation;
+      if (needed.number === needed.present && !needed.isShort) continue;
+      found = {
+        value: String(needed.number),
+        ttlMs: needed.isShort ? (needed.expiry.ttl ?? Infinity) : found.ttlMs,
+      };
+      const endMs = found.ttlMs === Infinity ? 0 : nowMs + found.ttlMs;
+      changed.set(tag, { database, key, value: encodeUtf8(found.value), expiresAtMs: endMs });
+    }
+  }
+  await markers.write([...changed.values()]);
 }
 
 function takeFor(

@@ -11,7 +11,7 @@ import {
 } from '../foundation/base/index.js';
 
 /** The SDK uses no other. */
-const SDK_DATABASE = 0;
+export const SDK_DATABASE = 0;
 
 export function isMarker(database: number, key: Uint8Array, start = 0, end = key.length): boolean {
   return database === SDK_DATABASE && isMarkerKey(key, start, end);
@@ -48,6 +48,11 @@ export class CopiedTags {
   addValue(database: number, value: Uint8Array, start = 0, end = value.length): void {
     if (database !== SDK_DATABASE) return;
     for (const marker of markersOfValue(value, start, end)) this.needed.add(decodeUtf8(marker));
+  }
+
+  /** Whether the copy lacks a marker that this value needs. */
+  lacksMarkerFor(value: Uint8Array): boolean {
+    return markersOfValue(value, 0, value.length).some((marker) => !this.markers.has(decodeUtf8(marker)));
   }
 
   readonly markerOf = (tag: string): string | undefined => this.markers.get(MARKER_PREFIX + tag)?.text;

@@ -79,6 +79,8 @@ async function runExport(run: CommandRun, file: string | undefined, flags: Expor
       "an RDB file can't be written to a terminal",
       'specify a file, or redirect standard output',
     );
+  if (isToFile && !existsSync(`${path.dirname(file)}${path.sep}`))
+    throw usageError(`there is no directory ${path.dirname(file)}`, 'create it, or specify another file');
   if (isToFile && existsSync(file)) {
     if (!statSync(file).isFile())
       throw usageError(`${file} is not a regular file`, 'specify a file, or redirect standard output');

@@ -146,14 +146,7 @@ export async function takeMarkers(
     for (let attempt = 0; ; attempt++) {
       const found = await run(readWithMetaCall(key, undefined, readString));
       const version = found?.version ?? 0;
-      const present = found && numberOf(found.value);
-      const number = numberFor(deps, value, present);
-      // Removing a sweep's flag tells it that the tag is in use.
-      const isFlagged = present !== null && isFlagTtl(found?.ttlMs ?? 0);
-      const neededMs = isFlagged ? Infinity : number < 0n ? Math.max(value.ttlMs, forMs) : forMs;
-      const isShort = present === null || (found?.ttlMs ?? Infinity) < neededMs;
-      // Use twice the required TTL, so that most entries find a marker that doesn't need extending.
-      const expiry = neededMs === Infinity ? {} : { ttl: Math.ceil(2 * neededMs) };
+      const { number, generation, present, isShort, expiry } = markerNeededFor(deps, value, forMs, found);
       if (number !== present) {
         const write = compareAndSetCall(key, version, String(number), isShort ? expiry : { keepTtl: true });
         if (!(await run(write)).applied) continue;
@@ -164,11 +157,35 @@ export async function takeMarkers(
         if (!(await run(transactionCall(unchanged, [extend]))).applied) continue;
       }
       shortestMs = Math.min(shortestMs, (isShort ? expiry.ttl : found?.ttlMs) ?? Infinity);
-      return { name, generation: generationOf(number) };
+      return { name, generation };
     }
   };
   const taken = await Promise.all(tags.map(take));
   return { tags: taken, lastUntil: askedAt + shortestMs, takenAt };
+}
+
+/** What a marker has to hold for a value. If `isShort`, it also needs `expiry`. `present` is the number that it holds now. */
+export function markerNeededFor(
+  deps: ClientDeps,
+  value: TaggedValue,
+  forMs: number,
+  found: { readonly value: string; readonly ttlMs?: number | null } | null,
+): {
+  number: bigint;
+  generation: bigint;
+  present: bigint | null;
+  isShort: boolean;
+  expiry: { ttl?: number };
+} {
+  const present = found && numberOf(found.value);
+  const number = numberFor(deps, value, present);
+  // Removing a sweep's flag tells it that the tag is in use.
+  const isFlagged = present !== null && isFlagTtl(found?.ttlMs ?? 0);
+  const neededMs = isFlagged ? Infinity : number < 0n ? Math.max(value.ttlMs, forMs) : forMs;
+  const isShort = present === null || (found?.ttlMs ?? Infinity) < neededMs;
+  // Use twice the required TTL, so that most entries find a marker that doesn't need extending.
+  const expiry = neededMs === Infinity ? {} : { ttl: Math.ceil(2 * neededMs) };
+  return { number, generation: generationOf(number), present, isShort, expiry };
 }
 
 /** Whether a sweep could overlook a value that is stored with these markers now. */

@@ -1,9 +1,10 @@
 /** Checks a file that is being imported, and copies its keys. */
-import { MARKER_PREFIX, SLOT_COUNT } from '../../foundation/base/index.js';
+import { QuorateError, SLOT_COUNT } from '../../foundation/base/index.js';
 import type { CacheClient } from '../../client/index.js';
 import { chargeOf } from '../../shard/store/index.js';
-import { usageError, withCache, type AdminClient } from '../cluster.js';
+import { withCache, type AdminClient } from '../cluster.js';
 import { dataBySlot, type ExpectedData } from '../split-ahead.js';
+import { count } from '../text.js';
 import type { Selection } from './claim.js';
 import type { SourceEntry } from './copy-counts.js';
 import { entriesOf, reportTo } from './file-entries.js';
@@ -40,27 +41,34 @@ export function fileInput(
     const input = spool?.readAgain() ?? from.read();
     const file = entriesOf(from.name, input, reportTo(note, target.counts), (found) => (libraries = found));
     // The keys are deleted only now, because the file has turned out to be whole.
-    if (target.isExclusive && !target.isEmpty) await target.clear();
+    if (target.isExclusive && !target.isEmpty) await target.clear(tags?.keeps);
     await copyEntries(
       file,
       signal,
       (entries) => tags?.write(target, cache, entries) ?? target.write(entries, false),
     );
     await target.writeLibraries(libraries);
+    const unmarked = tags?.valuesWithoutMarker ?? 0;
+    if (unmarked > 0)
+      note(
+        `${count(unmarked, 'value has', 'values have')} a tag whose marker is not in the file, and may be unreadable for the SDK: the tag was invalidated, or its quorate:tag: line was removed`,
+      );
   };
   return {
     name: from.name,
     async verify(selection, store) {
       spool = from.isRereadable ? null : new SpooledInput();
-      const found = isMerge || !selection.prefixes.includesAll ? new MergedTags(selection) : null;
-      if (isMerge) tags = found;
+      tags = new MergedTags(selection, isMerge);
       try {
         const file = entriesOf(from.name, spool?.keep(from.read()) ?? from.read(), () => undefined);
-        const expected = await checkEntries(file, selection, store, found);
-        if (isMerge || found?.omitsMarkers !== true) return expected;
-        throw usageError(
-          "the selected values have tags, and can't be read without the tags' markers: nothing was changed",
-          `add --merge, or --prefix ${MARKER_PREFIX}`,
+        const expected = await checkEntries(file, selection, store, tags);
+        if (selection.prefixes.includesAll || tags.hasSelectedKeys) return expected;
+        throw new QuorateError(
+          'REJECTED',
+          `${from.name} has no keys that --prefix selects: nothing was changed`,
+          {
+            next: "check --prefix and --database; the markers of tags don't count",
+          },
         );
       } catch (error) {
         spool?.close();
@@ -69,7 +77,7 @@ export function fileInput(
     },
     copyTo(target, signal) {
       const copying =
-        tags?.hasTaggedValues === true
+        tags?.renewsValues === true
           ? withCache(admin, (cache) => copy(target, signal, cache))
           : copy(target, signal, null);
       return copying.finally(() => spool?.close());

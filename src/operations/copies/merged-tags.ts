@@ -1,4 +1,4 @@
-/** Merges a file's tagged values into a cluster that is serving clients (docs/decisions/0056-restores.md#tagged-values). */
+/** Imports a file's tagged values, and keeps the tags of a cluster whose other keys stay (docs/decisions/0056-restores.md#tagged-values). */
 import { writeWithCurrentTags, type CacheClient } from '../../client/index.js';
 import { CopiedTags, isMarker, isTagged } from '../copied-tags.js';
 import type { Selection } from './claim.js';
@@ -11,29 +11,44 @@ export class MergedTags {
   private readonly tags = new CopiedTags();
   private hasOnlyMarkers = true;
 
-  constructor(private readonly selection: Selection) {}
+  /** How many of the values that were written so far have a tag whose marker isn't in the file. */
+  valuesWithoutMarker = 0;
 
-  get hasTaggedValues(): boolean {
-    return this.tags.hasTaggedValues;
+  constructor(
+    private readonly selection: Selection,
+    private readonly isMerge: boolean,
+  ) {}
+
+  /** Whether any key other than a marker is selected. */
+  get hasSelectedKeys(): boolean {
+    return !this.hasOnlyMarkers;
   }
 
-  /** Whether the file has a marker that a selected value needs, but that isn't selected itself. */
-  get omitsMarkers(): boolean {
-    return this.tags.neededMarkers().some(({ key }) => !this.selection.prefixes.includes(key));
+  get renewsValues(): boolean {
+    return this.keepsMarkers && this.tags.hasTaggedValues;
   }
+
+  /** Whether the cluster's markers stay, and the file's aren't written. */
+  private get keepsMarkers(): boolean {
+    return !this.selection.prefixes.includesAll || (this.isMerge && !this.hasOnlyMarkers);
+  }
+
+  /** Whether this source key is one of the markers that stay. */
+  readonly keeps = (database: number, key: Uint8Array): boolean =>
+    this.keepsMarkers && isMarker(this.databaseOf({ database }), key);
 
   /** Call it with every entry that the file has, in the first pass. */
   note(entry: SourceEntry): void {
     if (this.isMarker(entry)) return this.tags.addMarker(entry);
-    if (!this.selection.prefixes.includes(entry.key)) return;
+    if (this.databaseOf(entry) === -1 || !this.selection.prefixes.includes(entry.key)) return;
     this.hasOnlyMarkers = false;
     if (isString(entry)) this.tags.addValue(this.databaseOf(entry), entry.value);
   }
 
-  /** `cache` may be null if the file has no tagged values. */
+  /** `cache` is null unless `renewsValues`. */
   write(target: Target, cache: CacheClient | null, entries: readonly SourceEntry[]): Promise<void> {
-    const kept = this.hasOnlyMarkers ? [...entries] : entries.filter((entry) => !this.isMarker(entry));
-    if (cache === null) return target.write(kept, false);
+    const kept = entries.filter(({ database, key }) => !this.keeps(database, key));
+    if (!this.tags.hasTaggedValues) return target.write(kept, false);
     const { nowMs } = target;
     const tagged = kept.flatMap((entry, at) => {
       const ttlMs = entry.expiresAtMs === 0 ? Infinity : entry.expiresAtMs - nowMs;
@@ -41,11 +56,14 @@ export class MergedTags {
       const needsTags = isWritten && isString(entry) && isTagged(this.databaseOf(entry), entry.value);
       return needsTags ? [{ ...entry, ttlMs, at }] : [];
     });
-    return writeWithCurrentTags(cache, tagged, this.tags.markerOf, (renewed) => {
+    this.valuesWithoutMarker += tagged.filter(({ value }) => this.tags.lacksMarkerFor(value)).length;
+    if (cache === null) return target.write(kept, false);
+    const write = (renewed: readonly Uint8Array[]): Promise<void> => {
       for (const [i, { at }] of tagged.entries())
         kept[at] = { ...(kept[at] as SourceEntry), value: renewed[i] as Uint8Array };
       return target.write(kept, false);
-    });
+    };
+    return writeWithCurrentTags(cache, tagged, this.tags.markerOf, write, target.markers);
   }
 
   private isMarker(entry: SourceEntry): entry is StringEntry {
@@ -53,7 +71,7 @@ export class MergedTags {
   }
 
   /** The database that the entry goes to, or -1 if it isn't imported. */
-  private databaseOf({ database }: SourceEntry): number {
+  private databaseOf({ database }: Pick<SourceEntry, 'database'>): number {
     const { choice } = this.selection;
     return choice === null ? database : choice.from === database ? choice.to : -1;
   }

@@ -11,9 +11,10 @@ import {
   slotOfKey,
   type SlotRange,
 } from '../../foundation/base/index.js';
-import type { BulkClient, KeyState, RejectedKey } from '../../client/index.js';
+import type { BulkClient, ExclusiveMarkers, KeyState, RejectedKey } from '../../client/index.js';
 import { DATABASE_COUNT, KEY_BYTES_MAX } from '../../shard/protocol/index.js';
 import { EXPIRY_MS_MAX } from '../../shard/kv/index.js';
+import { SDK_DATABASE } from '../copied-tags.js';
 import { ALL_KEYS, type KeyPrefixes } from './key-prefixes.js';
 import type { KeySample } from './key-sample.js';
 import type { SourceEntry, CopyCounts } from './copy-counts.js';
@@ -84,6 +85,23 @@ export class Target {
   /** The current time on the cluster's clock. All expiry times written here must use this clock. */
   get nowMs(): number {
     return this.store.clusterMs;
+  }
+
+  /** Null unless the target is exclusive. These writes ignore the prefixes, and aren't counted. */
+  get markers(): ExclusiveMarkers | null {
+    if (!this.isExclusive) return null;
+    return {
+      nowMs: this.nowMs,
+      read: (keys) => this.store.read(SDK_DATABASE, keys),
+      write: async (states) => {
+        if (states.length > 0) this.isEmpty = false;
+        const [rejected] = await this.store.write(
+          states.map((state) => ({ ...state, expiresAtMs: Math.min(state.expiresAtMs, EXPIRY_MS_MAX) })),
+          this.options.writer,
+        );
+        if (rejected !== undefined) throw rejected.error;
+      },
+    };
   }
 
   /** Whether this source database is being copied. */
@@ -192,11 +210,13 @@ export class Target {
     }
   }
 
-  /** Deletes all keys in the target's databases that have one of its prefixes. */
-  async clear(): Promise<void> {
+  /** Deletes all keys in the target's databases that have one of its prefixes, except those that `keeps` selects. */
+  async clear(keeps: (database: number, key: Uint8Array) => boolean = () => false): Promise<void> {
     for await (const { database, keys } of this.keysIn(ALL_SLOTS))
       await this.write(
-        keys.map((key) => ({ database, key, value: null, expiresAtMs: 0 })),
+        keys
+          .filter((key) => !keeps(database, key))
+          .map((key) => ({ database, key, value: null, expiresAtMs: 0 })),
         true,
       );
   }

@@ -31,6 +31,9 @@ test.for([
   ['backup create backups', 'restore backups --prefix cart: --into cart:'],
   ['backup create backups', 'restore backups --into='],
   ['export --scan --prefix cart:', 'import - --merge'],
+  ['export --scan', 'import - --prefix cart: --merge'],
+  ['export --scan', 'import - --prefix cart: --replace --yes'],
+  ['export --scan', 'import - --prefix cart: --prefix quorate:tag: --replace --yes'],
 ] as const)('%s, %s: makes valid values readable, and undoes no invalidation', ([save, load]) =>
   playing(async (cache, quorate, world) => {
     const [carts, pages] = [cache.namespace<number>('cart'), cache.namespace<number>('page')];
@@ -108,15 +111,29 @@ test.for(['', ' --scan'])('export --prefix%s brings the markers of its tags', (f
   })(),
 );
 
+test.for(['', ' --merge'])('import%s counts the values whose markers are not in the file', (flag) =>
+  playing(async (cache, quorate, world) => {
+    for (const tag of ['kept', 'removed']) await cache.namespace('cart').set(tag, 1, { tags: [tag] });
+    const lines = (await quorate('export --scan')).split('\n');
+    const filtered = lines.filter((line) => /"key":"(cart:|quorate:tag:kept)/.test(line)).join('\n');
+    for (const prefix of ['cart:', 'quorate:']) await cache.deletePrefix(prefix);
+    const input = () => Readable.from([Buffer.from(filtered)]);
+    const { code, err } = await world.start(`import -${flag}`, { input }).ended;
+    expect([code, err]).toEqual([0, expect.stringContaining('1 value has a tag whose marker is not in')]);
+    expect(await cache.namespace('cart').get('kept')).toBe(1);
+  })(),
+);
+
 test(
-  'import --prefix takes tagged values only in a way that keeps them readable',
+  'import --prefix changes nothing if it selects no key, or only markers',
   playing(async (cache, quorate) => {
     await cache.namespace('cart').set('a', 1, { tags: ['needed'] });
     const exported = await quorate('export --scan');
-    await cache.deletePrefix('cart:');
-    await cache.invalidateTag('needed');
-    await expect(quorate('import - --prefix cart:', exported)).rejects.toThrow('add --merge');
-    await quorate('import - --prefix cart: --merge', exported);
-    expect(await cache.namespace('cart').get('a')).toBe(1);
+    await cache.namespace('page').set('a', 2, { tags: ['newer'] });
+    for (const flags of ['page:', 'quorate:tag:', 'cart: --database 1'])
+      await expect(quorate(`import - --replace --yes --prefix ${flags}`, exported)).rejects.toThrow(
+        'has no keys that --prefix selects',
+      );
+    expect(await cache.namespace('page').get('a')).toBe(2);
   }),
 );

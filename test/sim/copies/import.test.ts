@@ -84,6 +84,14 @@ test('E200 a large collection that is invalid, expired or truncated is never vis
   });
 });
 
+test.for(['', ' --scan'])('export%s names a directory that is missing', (flag) => {
+  const world = new FollowingWorld(5, 1);
+  return world.play(async () => {
+    const { code, err } = await world.run(`export no-such-directory/keys.jsonl${flag}`);
+    expect([code, err]).toEqual([2, expect.stringContaining('there is no directory no-such-directory')]);
+  });
+});
+
 test('status shows the progress of an import', () => {
   const world = new FollowingWorld(4, 1);
   return world.play(async () => {
