@@ -27,6 +27,8 @@ import type { KeySampling } from './node-stats.js';
 
 /** The sample size, divided among all shards that the node counts, so that sampling takes a few milliseconds. */
 const SAMPLE_KEYS_MAX = 4096;
+/** The same for the search for large keys, which takes about a tenth of a microsecond per key. */
+const SEARCHED_KEYS_MAX = 32 * SAMPLE_KEYS_MAX;
 /** Requests and scrapes reuse a sample for this long. */
 const SAMPLE_KEPT_MS = 5_000;
 
@@ -132,14 +134,20 @@ export class PrefixMeter {
     return replicas.map((replica) => {
       const kept = this.samples.get(replica);
       if (kept !== undefined && nowMs < kept.untilMs) return kept.sizes;
-      const sampled = sampleKeySizes(
+      const { huge, sampled, unexplainedBytes } = sampleKeySizes(
         replica.machine,
         SAMPLE_KEYS_MAX / replicas.length,
         ({ keyBytes, keyStart, keyEnd }) => copyBytes(prefixOfKey(keyBytes.subarray(keyStart, keyEnd))),
+        SEARCHED_KEYS_MAX / replicas.length,
       );
-      const sizes = sumRows(
-        sampled.map(({ label, keys, memoryBytes }) => ({ prefix: label, keys, memoryBytes })),
-      );
+      const sizes = sumRows([
+        ...[...huge, ...sampled].map(({ label, keys, memoryBytes }) => ({
+          prefix: label,
+          keys,
+          memoryBytes,
+        })),
+        ...(unexplainedBytes > 0 ? [{ prefix: EMPTY_BYTES, memoryBytes: unexplainedBytes }] : []),
+      ]);
       this.samples.set(replica, { untilMs: nowMs + SAMPLE_KEPT_MS, sizes });
       return sizes;
     });

@@ -9,7 +9,7 @@ import {
 } from '../../foundation/base/index.js';
 import type { Machine } from '../../replication/group/index.js';
 import type { SlotSize } from '../../foundation/ports/index.js';
-import { sampleKeySizes } from './key-sizes.js';
+import { sampleKeySizes, spreadOverSample } from './key-sizes.js';
 
 /** A sample of this size takes a few milliseconds. */
 const SAMPLE_KEYS_MAX = 4096;
@@ -20,7 +20,9 @@ export function estimateSlotSizes(machine: Machine, placements: KeyPlacements): 
   );
   const sizes: { slot: Slot; keys: number; memoryBytes: number }[] = [];
   let total = 0;
-  for (const { label: slot, keys, memoryBytes } of sampled.sort((a, b) => a.label - b.label)) {
+  for (const { label: slot, keys, memoryBytes } of spreadOverSample(sampled).sort(
+    (a, b) => a.label - b.label,
+  )) {
     if (sizes.at(-1)?.slot !== slot) sizes.push({ slot, keys: 0, memoryBytes: 0 });
     const size = must(sizes.at(-1), 'slot');
     // Rounding the running sum keeps the rounding errors from adding up.
@@ -46,7 +48,7 @@ export function findLargeSlots(machine: Machine, placements: KeyPlacements, byte
   );
   const slots = new Map<Slot, number>();
   const parts = new Map<KeyPlacement | Slot, number>();
-  for (const { label, memoryBytes } of sampled) {
+  for (const { label, memoryBytes } of spreadOverSample(sampled)) {
     const slot = typeof label === 'number' ? label : label.slot;
     slots.set(slot, (slots.get(slot) ?? 0) + memoryBytes);
     parts.set(label, (parts.get(label) ?? 0) + memoryBytes);
