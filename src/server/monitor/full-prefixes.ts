@@ -1,42 +1,69 @@
 /** Finds the prefixes that would reject the next write because of their rule's limit, in the shards that this node leads. */
 import { decodeUtf8, hasSlots, type MetricsRegistry } from '../../foundation/base/index.js';
+import type { Machine } from '../../replication/group/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { Rule } from '../../shard/kv/index.js';
-import { lacksRoom, neededAfterRejection, type Room } from './next-write.js';
+import { findWriteSizes, lacksRoom, neededAfterRejection, type Room } from './next-write.js';
 
 export interface FullPrefixesDeps {
   readonly host: Pick<Host, 'all'>;
   readonly metrics: MetricsRegistry;
 }
 
+interface LimitedRule {
+  readonly rule: Rule;
+  readonly machine: Machine;
+}
+
 export class FullPrefixes {
   private rejectedCount = 0;
   /** See `neededAfterRejection`. The key is the rule's usage, which outlasts changes of the rules. */
   private readonly neededBytes = new WeakMap<Rule['usage'], number>();
+  /** The last result of `findWriteSizes`, which holds until the rule's usage changes. */
+  private readonly writes = new WeakMap<Rule['usage'], { readonly room: Room; readonly sizes: number[] }>();
 
   constructor(private readonly deps: FullPrefixesDeps) {}
 
   poll(): void {
     const rejecting = this.takeRejectingPatterns();
-    for (const rule of this.limitedRules()) {
+    for (const limited of this.limitedRules()) {
+      const { rule } = limited;
       const { usage } = rule;
       if (rejecting.has(patternOf(rule))) this.neededBytes.set(usage, neededAfterRejection(roomOf(rule)));
-      else if (this.neededBytes.has(usage) && !this.isFull(rule)) this.neededBytes.delete(usage);
+      else if (this.neededBytes.has(usage) && !this.isFull(limited)) this.neededBytes.delete(usage);
     }
   }
 
   /** The number of full shards for each rule's pattern. */
   count(): Map<string, number> {
     const full = Map.groupBy(
-      this.limitedRules().filter((rule) => this.isFull(rule)),
-      patternOf,
+      this.limitedRules().filter((limited) => this.isFull(limited)),
+      ({ rule }) => patternOf(rule),
     );
     return new Map([...full].map(([pattern, rules]) => [pattern, rules.length]));
   }
 
-  private isFull(rule: Rule): boolean {
+  private isFull(limited: LimitedRule): boolean {
+    const { rule } = limited;
     const room = roomOf(rule);
-    return lacksRoom(room) || room.freeBytes < (this.neededBytes.get(rule.usage) ?? 0);
+    return (
+      room.freeBytes < (this.neededBytes.get(rule.usage) ?? 0) ||
+      lacksRoom(room, () => this.writeSizesOf(limited, room))
+    );
+  }
+
+  private writeSizesOf({ rule, machine }: LimitedRule, room: Room): number[] {
+    // Such a rule makes room for a large write.
+    if (rule.evicts || rule.hasTier) return [];
+    const last = this.writes.get(rule.usage);
+    if (last?.room.usedBytes === room.usedBytes && last.room.keys === room.keys) return last.sizes;
+    const sizes = findWriteSizes(machine, room, (item) => {
+      let matching = machine.memory?.rules.ruleOf(item) ?? null;
+      while (matching !== null && matching !== rule) matching = matching.parent;
+      return matching !== null;
+    });
+    this.writes.set(rule.usage, { room, sizes });
+    return sizes;
   }
 
   /** Empty unless a rule has rejected a write since the last call. */
@@ -53,10 +80,10 @@ export class FullPrefixes {
     return new Set(samples.filter(({ value }) => value > 0).map(({ labels }) => labels['rule']));
   }
 
-  private limitedRules(): Rule[] {
-    return [...this.deps.host.all()].flatMap(({ serves, machine: { memory } }) =>
+  private limitedRules(): LimitedRule[] {
+    return [...this.deps.host.all()].flatMap(({ serves, machine, machine: { memory } }) =>
       serves && memory?.rules.hasLimits === true && hasSlots(memory.ownership)
-        ? memory.rules.list.filter(({ bytesMax }) => bytesMax > 0)
+        ? memory.rules.list.filter(({ bytesMax }) => bytesMax > 0).map((rule) => ({ rule, machine }))
         : [],
     );
   }

@@ -16,7 +16,7 @@ import type { Replica } from '../../replication/group/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { Kv } from '../../shard/kv/index.js';
 import { isLargestBudget, SHARD_BYTES_MAX } from '../../shard/store/index.js';
-import { lacksRoom, neededAfterRejection, type Room } from './next-write.js';
+import { findWriteSizes, lacksRoom, neededAfterRejection, type Room } from './next-write.js';
 
 export interface FullShard {
   readonly shard: number;
@@ -83,7 +83,8 @@ export class FullShards {
       });
     }
     const { neededBytes = 0, isStuck = false } = this.rejections.get(replica) ?? {};
-    const lacksBytes = lacksRoom(shard) || freeBytes < neededBytes;
+    const lacksBytes =
+      freeBytes < neededBytes || lacksRoom(shard, () => findWriteSizes(replica.machine, shard, () => true));
     const lacksItems = evictableBytes === 0 && kv.itemCount >= (budget.itemsMax || Infinity);
     if (!lacksBytes && !lacksItems) this.rejections.delete(replica);
     if (!(lacksBytes || lacksItems) || !hasSlots(kv.ownership)) return null;

@@ -185,6 +185,45 @@ test.each([4000, 36_000])(
   },
 );
 
+test.each([
+  ['a prefix', 'rules set img:* --max-memory 400kb --evict never', 4, 88_000],
+  ['the memory', 'rules set img:* --evict never', 7, 120_000],
+])('large values fill %s before any write is rejected', async (_, command, keys, bytes) => {
+  const world = await limited(1);
+  await world.json(command);
+  world.run(2_000);
+  expect(write(world, 'img:', keys - 1, bytes)).toBe(0);
+  expect(await healthOf(world)).toBe('healthy');
+  expect(write(world, 'img:', 1, bytes)).toBe(0);
+  world.run(1_000);
+  expect(await healthOf(world)).toBe('failing');
+  expect(write(world, 'img:', 1, bytes)).toBe(1);
+});
+
+test.each([
+  ['a prefix', 'rules set img:* --max-memory 400kb --evict never', 175_000],
+  ['the memory', 'rules set img:* --evict never', 390_000],
+])('two huge keys do not fill %s while ordinary ones fit', async (_, command, bytes) => {
+  const world = await limited(1);
+  await world.json(command);
+  world.run(2_000);
+  for (const size of [bytes, bytes, 100, 100, 100]) {
+    expect(write(world, 'img:', 1, size)).toBe(0);
+    world.run(1_000);
+    expect(await healthOf(world)).toBe('healthy');
+  }
+});
+
+test('a prefix that evicts is not filled by large values', async () => {
+  const world = await limited(1);
+  await world.json('rules set img:* --max-memory 400kb --evict lru --yes');
+  world.run(2_000);
+  for (let i = 0; i < 6; i++) {
+    expect(write(world, 'img:', 1, 120_000)).toBe(0);
+    expect(await healthOf(world)).toBe('healthy');
+  }
+});
+
 test('finding too_few_replicas: more copies are not advised if they would fill the memory', async () => {
   const world = await DoctorWorld.settled(3, 1);
   world.set('replicas', '1');
