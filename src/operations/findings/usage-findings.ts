@@ -252,11 +252,10 @@ function checkFailingPeriod(failures: readonly NodeFailure[], others: readonly F
   const where = nodesText([...new Set(failures.map(({ node }) => node))].sort((a, b) => a - b));
   const what = `${count(total, 'command')} failed on ${where} within ${durationText(forMs)}`;
   const events = `quorate events --since ${Math.ceil((forMs + agoMs) / 60_000) + 1}m`;
-  const ongoing = failures.filter(
-    (failure) =>
-      failure.agoMs <= (STATE_ERROR.test(failure.error) ? STATE_ERROR_GAP_MS_MAX : FAILURE_GAP_MS_MAX),
+  const ongoing = spanOf(
+    failures.filter((failure) => !STATE_ERROR.test(failure.error) || failure.agoMs <= STATE_ERROR_GAP_MS_MAX),
   );
-  if (!spanOf(ongoing).isSustained) {
+  if (!ongoing.isSustained || ongoing.agoMs > FAILURE_GAP_MS_MAX) {
     const ended = `${what}, the last one ${durationText(agoMs)} ago: ${errors.join(', ')}`;
     return [notice('commands_failing', ended, 'to see what happened', events)];
   }

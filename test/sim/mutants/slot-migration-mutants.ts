@@ -84,8 +84,8 @@ export const SLOT_MIGRATION_MUTANTS: readonly Mutant[] = [
     rule: 'SCAN and KEYS hide orphaned keys',
     arena: SLOW,
     file: 'src/shard/kv/commands/keyspace.ts',
-    find: 'isWanted && !state.isOrphaned(database, found) &&',
-    replace: 'isWanted &&',
+    find: '!isWanted || state.isOrphaned(database, found) ||',
+    replace: '!isWanted ||',
   },
   {
     name: 'orphans-are-counted',
