@@ -4,6 +4,7 @@
  */
 import { QuorateError } from '../foundation/base/errors/index.js';
 import { NO_PLACEMENTS } from '../foundation/base/index.js';
+import { importReasonOf } from '../foundation/settings/index.js';
 import { COPIED_VALUE_BYTES_MAX, type KeyState } from '../client/index.js';
 import { ITEM_CHARGE_BYTES } from '../shard/store/index.js';
 import type { AdminClient } from './cluster.js';
@@ -86,7 +87,7 @@ export function importKeys(
   return withBulk(admin, async (bulk) => {
     const claim = new Claim(admin, bulk, {
       ...claimOptions,
-      reason: `the import of ${input.name} is not complete`,
+      reason: importReasonOf(input.name),
     });
     await claim.check();
     if (claim.history !== null)

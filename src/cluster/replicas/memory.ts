@@ -50,6 +50,7 @@ import type { Logger, PeerNetwork } from '../../foundation/ports/index.js';
 import {
   clusterSettingsOf,
   evictsKeys,
+  isWholeImport,
   type ClusterSettings,
   type NodeSettings,
 } from '../../foundation/settings/index.js';
@@ -116,7 +117,7 @@ export class Memory {
   private polledAtMs: MonoMs = 0;
   private isMigratingSlots = false;
   private isCache = false;
-  /** What is added to each node's limits. Null unless the cluster is closed for a restore. */
+  /** What is added to each node's limits. Null unless `isRestoring`. */
   private restoreExcess: { readonly ratio: number; readonly bytes: number } | null = null;
   private restoreSettlesUntilMs: MonoMs = 0;
   private shardCount = 1;
@@ -207,6 +208,11 @@ export class Memory {
     return this.deps.isRestoring() || (this.settings.readOnly?.writer ?? 0) !== 0;
   }
 
+  /** An import of all keys counts as a restore. One of some keys may have to evict the others, and a standby evicts like its source. */
+  private get isRestoring(): boolean {
+    return this.deps.isRestoring() || isWholeImport(this.settings.readOnly);
+  }
+
   /** Sets a state machine's eviction policy. */
   configure(machine: Replica['machine']): void {
     machine.memory?.setEviction(this.settings.evictionPolicy, this.deps.seed);
@@ -256,8 +262,11 @@ export class Memory {
   }
 
   private updateRestoreExcess(): void {
-    if (!this.deps.isRestoring()) {
-      if (this.restoreExcess !== null) this.onLimitChange();
+    if (!this.isRestoring) {
+      if (this.restoreExcess === null) return;
+      this.onLimitChange();
+      // The shards that were filled last would seem to keep growing, and the others would evict keys for them.
+      for (const replica of this.deps.host.all()) this.demands.delete(replica);
       this.restoreExcess = null;
       return;
     }
@@ -291,7 +300,7 @@ export class Memory {
 
   /** A restore evicts nothing. Its last writes may have overtaken a shard's share, which then gets time to catch up. */
   private keepsKeys(group: GroupId, { budget, charge, itemCount }: Kv): boolean {
-    if (this.deps.isRestoring()) return true;
+    if (this.isRestoring) return true;
     if (this.polledAtMs >= this.restoreSettlesUntilMs) return false;
     return [budget, this.shareOf.get(group) ?? budget].some(
       ({ bytesMax, itemsMax }) => charge > (bytesMax || Infinity) || itemCount > (itemsMax || Infinity),
@@ -399,9 +408,8 @@ export class Memory {
     // Shares shrink before others grow. In between, a write must keep waiting for the memory that was freed for it.
     const hasUnassigned = hasUnassignedMemory(ownLimits, takenBytes, takenItems);
     const isLoading = this.hasLoader && hasSpareMemory(ownLimits, bytes, items);
-    const isRestoring = this.deps.isRestoring();
     const hasRoomForRestore =
-      isRestoring && hasUnassignedMemory(this.withRestoreExcess(ownLimits), bytes, items);
+      this.isRestoring && hasUnassignedMemory(this.withRestoreExcess(ownLimits), bytes, items);
     const cheapest = this.cheapestReplicas();
     for (const replica of this.deps.host.all()) {
       if (replica.machine.memory === undefined) continue;

@@ -108,6 +108,18 @@ const CONTROL_CHARACTER = /\p{Cc}/u;
 const NO = /^(off|no|false|0)$/i;
 const YES = /^(on|yes|true|1)$/i;
 
+/** The reason that a one-time import stores. If it is limited to some keys, it names them after this text. */
+export function importReasonOf(source: string): string {
+  return `the import of ${source} is not complete`;
+}
+
+/** Whether the writer is a one-time import that provides all of the cluster's keys. */
+export function isWholeImport(setting: ReadOnlySetting | null): boolean {
+  return (
+    setting !== null && setting.writer !== 0 && /^the import of .* is not complete$/s.test(setting.reason)
+  );
+}
+
 export function readOnlyText({ reason, writer }: ReadOnlySetting): string {
   return writer === 0 ? reason : `${reason} [writer ${writer}]`;
 }

@@ -18,7 +18,9 @@ export { RESTART_REASONS } from './restart-reasons.js';
 export { REMEMBERED, REMEMBERED_IF_STRICTER } from './stored-flags.js';
 export * from './rules/index.js';
 export {
+  importReasonOf,
   isMetricsPrefix,
+  isWholeImport,
   parseNetworks,
   parseReadOnly,
   READ_ONLY_REASON_LENGTH_MAX,

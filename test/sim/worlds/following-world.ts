@@ -24,7 +24,7 @@ export class FollowingWorld {
   private readonly loading = new Set<object>();
 
   /** The clusters have different numbers of shards. The source's change feed keeps 200 changes per shard. */
-  constructor(seed: number, nodes = 3, { sync = true } = {}) {
+  constructor(seed: number, nodes = 3, { sync = true, shards = 2 } = {}) {
     this.source = new CacheWorld({
       shards: 3,
       seed,
@@ -32,7 +32,7 @@ export class FollowingWorld {
       sync,
       feed: { bytesMax: 1024 * 1024, eventsMax: 200 },
     });
-    this.target = new CacheWorld({ shards: 2, seed: seed + 1000, nodes });
+    this.target = new CacheWorld({ shards, seed: seed + 1000, nodes });
   }
 
   /** Runs a command on the target. */
