@@ -34,6 +34,8 @@ export class NotificationLedger {
   private readonly silent = new Map<EventClass, Silence>();
   /** The classes that have been heard, and that no later write has shown to be off. */
   private readonly heard = new Set<EventClass>();
+  /** The classes that have had missed writes. */
+  private readonly doubted = new Set<EventClass>();
   /** The notifications since the last `settle`, and those of the interval before it. */
   private counts = new Map<EventClass | null, number>();
   private earlierCounts = new Map<EventClass | null, number>();
@@ -95,10 +97,12 @@ export class NotificationLedger {
         this.heard.delete(eventClass);
         for (const scope of this.silent.get(eventClass)?.scopes ?? []) miss(scope);
       }
-      // A class that is heard for the first time may have been enabled after some of these writes.
-      if (isProvenOff || (!this.heard.has(eventClass) && count < sum(writes)))
+      // A class that seemed to be off may have been enabled after some of these writes.
+      const countMin = this.doubted.has(eventClass) ? sum(writes) : 1;
+      if (isProvenOff || (!this.heard.has(eventClass) && count < countMin)) {
+        this.doubted.add(eventClass);
         for (const { scope } of writes) miss(scope);
-      else if (count === 0) {
+      } else if (count === 0) {
         const { scopes } = this.silent.getOrInsert(eventClass, { sinceMs: nowMs, scopes: new Set() });
         for (const { scope } of writes) scopes.add(scope);
         isAccounted = false;

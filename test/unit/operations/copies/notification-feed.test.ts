@@ -114,7 +114,11 @@ test.for<[string, Step[], string[]]>([
   ['writes that change nothing', [{ calls: { del: 5, lpop: 1 } }], []],
   ['a class that was never heard', [beside({ lpop: 1, hdel: 1 })], ['list', 'hash']],
   ['a class that is enabled afterward', [beside({ lpop: 1 }), {}, PUSH], ['list']],
-  ['a class that is enabled between two writes', [{ ...PUSH, calls: { lpop: 2 } }], ['list']],
+  [
+    'a first notification beside a write that changes nothing',
+    [{ ...PUSH, calls: { lpush: 1, lpop: 1 } }],
+    [],
+  ],
   ['a class that is silent at the end', [PUSH, SET, beside({ lpop: 1 })], ['list']],
   ['a class that is silent, and then heard again', [PUSH, SET, beside({ lpop: 1 }), PUSH], []],
   ['a class that is off for a while', [PUSH, SET, beside({ lpush: 1 }), PUSH], ['list']],
@@ -148,6 +152,16 @@ test.for<[string, Step[], string[]]>([
   const check = beginCheck();
   await play({}, {});
   expect([compared, check.isWritten, feed.completeAtMs]).toEqual([expected, false, Date.now()]);
+});
+
+test('a class that is enabled between two writes is compared once more', async () => {
+  const { play, beginCheck, compared } = await openFeed();
+  await play(beside({ lpop: 1 }));
+  vi.advanceTimersByTime(30_000);
+  await play({}, { ...PUSH, calls: { lpush: 1, lpop: 1 } });
+  beginCheck();
+  await play({});
+  expect(compared).toEqual(['list', 'list']);
 });
 
 test('a visible setting decides which classes are trusted', async () => {
