@@ -13,6 +13,7 @@ import type { ReadOnlySetting } from '../../foundation/settings/index.js';
 import { usageError, withCache, type AdminClient } from '../cluster.js';
 import { KeyPrefixes } from './key-prefixes.js';
 import { KeySample } from './key-sample.js';
+import { InvalidLibrary } from './libraries.js';
 import {
   becomeWriter,
   copiedUpToOf,
@@ -58,8 +59,8 @@ export interface ClaimOptions {
   readonly follows?: string;
 }
 
-/** Which of the source's keys are copied. */
-export type Selection = Pick<ClaimOptions, 'choice' | 'prefixes'>;
+/** Which of the source's keys are copied, and what happens to the cluster's. */
+export type Selection = Pick<ClaimOptions, 'choice' | 'prefixes' | 'mode'>;
 
 export interface CopyOptions {
   readonly merge?: boolean;
@@ -332,7 +333,7 @@ export class Claim {
       this.target === null
     )
       return error;
-    if (this.isUnused && this.former === null)
+    if ((this.isUnused || error instanceof InvalidLibrary) && this.former === null)
       return this.release().then(
         () => error,
         () => error,

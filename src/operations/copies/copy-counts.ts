@@ -149,6 +149,6 @@ export class CopyCounts {
   }
 }
 
-function shownNameOf(key: Uint8Array): string {
+export function shownNameOf(key: Uint8Array): string {
   return lineOf(key.subarray(0, KEY_BYTES_SHOWN_MAX));
 }

@@ -1,17 +1,20 @@
 /** Checks a file that is being imported, and copies its keys. */
 import { QuorateError, SLOT_COUNT } from '../../foundation/base/index.js';
-import type { CacheClient } from '../../client/index.js';
-import { chargeOf } from '../../shard/store/index.js';
+import { COPIED_VALUE_BYTES_MAX, type CacheClient } from '../../client/index.js';
 import { withCache, type AdminClient } from '../cluster.js';
+import { isMarker } from '../copied-tags.js';
 import { dataBySlot, type ExpectedData } from '../split-ahead.js';
-import { count } from '../text.js';
+import { bytesText, count } from '../text.js';
+import { capacityOf } from './capacity.js';
 import type { Selection } from './claim.js';
-import type { SourceEntry } from './copy-counts.js';
+import { shownNameOf, type SourceEntry } from './copy-counts.js';
 import { entriesOf, reportTo } from './file-entries.js';
-import type { SourceLibraries } from './libraries.js';
+import { FileFit } from './file-fit.js';
+import { checkLibraries, type SourceLibraries } from './libraries.js';
 import { MergedTags } from './merged-tags.js';
 import { SpooledInput } from './spooled-input.js';
-import type { KeyStore, Target } from './target.js';
+import { withStoredKeys, type StoredKey } from './stored-keys.js';
+import { mismatchOf, type KeyStore, type Target } from './target.js';
 
 /** An RDB file, or an export. */
 export interface ImportFile {
@@ -36,10 +39,22 @@ export function fileInput(
 ): FileInput {
   let spool: SpooledInput | null = null;
   let tags: MergedTags | null = null;
+  /** Null until the whole file has been checked. */
+  let libraries: SourceLibraries | null = null;
+  const onLibraries = (found: SourceLibraries): void => {
+    checkLibraries(from.name, found);
+    libraries = found;
+  };
+  const dryRun = async (target: Target, signal: AbortSignal): Promise<void> => {
+    const file = entriesOf(from.name, from.read(), reportTo(note, target.counts), onLibraries);
+    await copyEntries(withStoredKeys(from.name, file), signal, (entries) => target.write(entries, false));
+    await target.writeLibraries(libraries ?? []);
+  };
   const copy = async (target: Target, signal: AbortSignal, cache: CacheClient | null): Promise<void> => {
-    let libraries: SourceLibraries = [];
     const input = spool?.readAgain() ?? from.read();
-    const file = entriesOf(from.name, input, reportTo(note, target.counts), (found) => (libraries = found));
+    const file = entriesOf(from.name, input, reportTo(note, target.counts));
+    // These go first, because only the cluster knows whether it can store them together.
+    await target.writeLibraries(libraries ?? [], from.name);
     // The keys are deleted only now, because the file has turned out to be whole.
     if (target.isExclusive && !target.isEmpty) await target.clear(tags?.keeps);
     await copyEntries(
@@ -47,7 +62,6 @@ export function fileInput(
       signal,
       (entries) => tags?.write(target, cache, entries) ?? target.write(entries, false),
     );
-    await target.writeLibraries(libraries);
     const unmarked = tags?.valuesWithoutMarker ?? 0;
     if (unmarked > 0)
       note(
@@ -60,8 +74,18 @@ export function fileInput(
       spool = from.isRereadable ? null : new SpooledInput();
       tags = new MergedTags(selection, isMerge);
       try {
-        const file = entriesOf(from.name, spool?.keep(from.read()) ?? from.read(), () => undefined);
-        const expected = await checkEntries(file, selection, store, tags);
+        const file = entriesOf(
+          from.name,
+          spool?.keep(from.read()) ?? from.read(),
+          () => undefined,
+          onLibraries,
+        );
+        const fit = new FileFit(await capacityOf(admin, note), {
+          isWhole: !isMerge && selection.choice === null && selection.prefixes.includesAll,
+          hasPlacements: !store.placements.isEmpty,
+          nowMs: store.clusterMs,
+        });
+        const expected = await checkEntries(from.name, file, selection, store, tags, fit);
         if (selection.prefixes.includesAll || tags.hasSelectedKeys) return expected;
         throw new QuorateError(
           'REJECTED',
@@ -76,6 +100,7 @@ export function fileInput(
       }
     },
     copyTo(target, signal) {
+      if (libraries === null) return dryRun(target, signal);
       const copying =
         tags?.renewsValues === true
           ? withCache(admin, (cache) => copy(target, signal, cache))
@@ -87,23 +112,42 @@ export function fileInput(
 
 /** Verifies a file by reading all its entries. Returns how much data each of the cluster's slots will get. */
 export async function checkEntries(
+  name: string,
   file: AsyncIterable<readonly SourceEntry[]>,
-  { choice, prefixes }: Selection,
+  { choice, prefixes, mode }: Selection,
   { placements, clusterMs }: Pick<KeyStore, 'placements' | 'clusterMs'>,
   tags: MergedTags | null = null,
+  fit: FileFit | null = null,
 ): Promise<ExpectedData[]> {
   const bytes = new Float64Array(SLOT_COUNT);
-  for await (const entries of file) {
-    for (const entry of entries) {
-      tags?.note(entry);
-      const { database, key, value, expiresAtMs } = entry;
-      const isExpired = expiresAtMs !== 0 && expiresAtMs <= clusterMs;
-      if (value === null || isExpired || database !== (choice?.from ?? database)) continue;
-      if (!prefixes.includes(key)) continue;
-      (bytes[placements.slotOf(choice?.to ?? database, key)] as number) += chargeOf(key.length, value.length);
+  const onKey = (stored: StoredKey): void => {
+    const { key, value, expiresAtMs, problem } = stored.entry;
+    const from = stored.entry.database;
+    const database = choice?.to ?? from;
+    const isExpired = expiresAtMs !== 0 && expiresAtMs <= clusterMs;
+    if (isExpired || from !== (choice?.from ?? from) || !prefixes.includes(key)) return;
+    if (mismatchOf(database, key) !== null) return;
+    // A value that is too large is the only problem that a file's entry can have.
+    if (problem !== undefined || (value?.length ?? 0) > COPIED_VALUE_BYTES_MAX) {
+      if (mode === 'replace') throw tooLarge(name, stored.entry);
+    } else if (value !== null) {
+      (bytes[placements.slotOf(database, key)] as number) += stored.bytes;
+      // Markers have their own rules for eviction, and aren't always written.
+      if (!isMarker(database, key)) fit?.add(stored);
     }
-  }
+  };
+  for await (const entries of withStoredKeys(name, file, onKey))
+    for (const entry of entries) tags?.note(entry);
+  fit?.check(name);
   return dataBySlot(bytes);
+}
+
+function tooLarge(name: string, { database, key }: SourceEntry): QuorateError {
+  return new QuorateError(
+    'REJECTED',
+    `${name} doesn't fit: the key ${shownNameOf(key)} in database ${database} has a value or element above the limit of ${bytesText(COPIED_VALUE_BYTES_MAX)}`,
+    { next: 'nothing was changed; without --replace, such keys are skipped' },
+  );
 }
 
 /** Reads the next entries while the previous ones are being written. */

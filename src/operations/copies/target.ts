@@ -13,12 +13,12 @@ import {
 } from '../../foundation/base/index.js';
 import type { BulkClient, ExclusiveMarkers, KeyState, RejectedKey } from '../../client/index.js';
 import { DATABASE_COUNT, KEY_BYTES_MAX } from '../../shard/protocol/index.js';
-import { EXPIRY_MS_MAX } from '../../shard/kv/index.js';
+import { EXPIRY_MS_MAX, SCRIPTS_DISABLED } from '../../shard/kv/index.js';
 import { SDK_DATABASE } from '../copied-tags.js';
 import { ALL_KEYS, type KeyPrefixes } from './key-prefixes.js';
 import type { KeySample } from './key-sample.js';
 import type { SourceEntry, CopyCounts } from './copy-counts.js';
-import { skippedLibrariesText, type SourceLibraries } from './libraries.js';
+import { areTooLarge, InvalidLibrary, skippedLibrariesText, type SourceLibraries } from './libraries.js';
 import { FUNCTION_TABLE_BYTES_MAX } from '../../cluster/meta/index.js';
 
 export const DATABASES = Array.from({ length: DATABASE_COUNT }, (_, database) => database);
@@ -165,8 +165,11 @@ export class Target {
       );
   }
 
-  /** Writes the libraries if they have changed. If they can't be read or stored, the copy gets a warning. */
-  async writeLibraries(source: SourceLibraries): Promise<void> {
+  /**
+   * Writes the libraries if they have changed. If they can't be read or stored, the copy gets a warning. If they come
+   * from the file `fileName`, an invalid one rejects with `InvalidLibrary` instead.
+   */
+  async writeLibraries(source: SourceLibraries, fileName?: string): Promise<void> {
     const known = this.libraries;
     const isRead = typeof source !== 'string';
     if (
@@ -175,22 +178,23 @@ export class Target {
       source.every((code, i) => equalBytes(code, known[i] as Uint8Array))
     )
       return;
-    const problem = isRead ? await this.sendLibraries(source) : source;
+    const problem = isRead ? await this.sendLibraries(source, fileName) : source;
     this.libraries = isRead ? source : null;
     this.counts.setWarning('libraries', problem === null ? null : skippedLibrariesText(problem));
   }
 
   /** Returns why the cluster rejects the libraries, or null. */
-  private async sendLibraries(libraries: readonly Uint8Array[]): Promise<string | null> {
-    if (libraries.reduce((sum, { length }) => sum + length, 0) > FUNCTION_TABLE_BYTES_MAX)
-      return `they are larger than ${FUNCTION_TABLE_BYTES_MAX} bytes`;
+  private async sendLibraries(libraries: readonly Uint8Array[], fileName?: string): Promise<string | null> {
+    if (areTooLarge(libraries)) return `they are larger than ${FUNCTION_TABLE_BYTES_MAX} bytes`;
     try {
       await this.options.loadLibraries?.(libraries);
       return null;
     } catch (error) {
-      if (QuorateError.is(error) && ['INVALID_ARGUMENT', 'PERMISSION_DENIED'].includes(error.code))
-        return error.message;
-      throw error;
+      if (!QuorateError.is(error) || !['INVALID_ARGUMENT', 'PERMISSION_DENIED'].includes(error.code))
+        throw error;
+      const isForbidden = error.code === 'PERMISSION_DENIED' || SCRIPTS_DISABLED.endsWith(error.message);
+      if (isForbidden || fileName === undefined) return error.message;
+      throw new InvalidLibrary(fileName, error.message);
     }
   }
 
@@ -229,12 +233,7 @@ export class Target {
     const database = this.options.choice?.to ?? entry.database;
     if (!this.wantsKey(entry.database, key)) return null;
     const isExpired = expiresAtMs !== 0 && expiresAtMs <= nowMs;
-    const mismatch =
-      database >= DATABASES.length
-        ? `the database number is above ${DATABASES.length - 1}`
-        : key.length > KEY_BYTES_MAX
-          ? `the key is longer than ${KEY_BYTES_MAX} bytes`
-          : null;
+    const mismatch = mismatchOf(database, key);
     const state = { database, key, value, expiresAtMs, ...(piece && { piece }) };
     // A large collection arrives in pieces. Update the counts only when the last piece arrives.
     if (piece?.isLast === false) return mismatch === null ? state : null;
@@ -267,6 +266,12 @@ export class Target {
     }
     return rejected;
   }
+}
+
+/** Why no cluster can have this key, or null. */
+export function mismatchOf(database: number, key: Uint8Array): string | null {
+  if (database >= DATABASES.length) return `the database number is above ${DATABASES.length - 1}`;
+  return key.length > KEY_BYTES_MAX ? `the key is longer than ${KEY_BYTES_MAX} bytes` : null;
 }
 
 /** Converts expiry times from a source's clock, which is `aheadMs` ahead of the target's. */

@@ -289,7 +289,7 @@ describe('files', () => {
       async () => (await run('rules list --json')).out.includes('"appliedShards": 3'),
       'the rule is in force',
     );
-    writeFileSync(sandbox.path('full.json'), JSON.stringify({ key: 'full:1', value: 'x'.repeat(5000) }));
+    writeFileSync(sandbox.path('full.json'), JSON.stringify({ key: 'full:1', value: 'x'.repeat(900) }));
     const { code, err } = await run(`import ${sandbox.path('full.json')}`);
     expect([code, err]).toEqual([1, expect.stringMatching(/PREFIX_FULL[^]*more memory.*stays read-only/)]);
   });

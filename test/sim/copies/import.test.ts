@@ -44,6 +44,72 @@ test('input that is empty, malformed or cut off changes nothing, but an empty ex
   });
 });
 
+test('an RDB file with an invalid collection or library changes nothing', () => {
+  const world = new FollowingWorld(6, 1);
+  const string = (text: string): string => `\x40${String.fromCharCode(text.length)}${text}`;
+  const rdbOf = (records: string): Buffer[] => [
+    Buffer.from(`REDIS0004\x00\x03new\x012${records}\xff`, 'latin1'),
+  ];
+  const body = "redis.register_function('f', function() end)";
+  const library = (code = body, header = '#!lua name=l'): string => `\xf5${string(`${header}\n${code}`)}`;
+  const consumer = `\x01c${'\0'.repeat(8)}\x00`;
+  return world.play(async (_source, target) => {
+    await target.set('old', 1);
+    for (const [records, problem, isFoundByDryRun] of [
+      ['\x02\x01s\x02\x01a\x01a', 'the set s in database 0 has an invalid or repeated element', true],
+      ['\x03\x01z\x01\x01a\xfd', 'the zset z in', true],
+      ['\x04\x01h\x02\x01a\x011\x01a\x012', 'the hash h in', true],
+      [`\x0f\x01x\0\0\0\0\x01\x01g\0\0\0\x02${consumer}${consumer}`, 'the stream x in', true],
+      [`\x14\x01p${string('\x09\0\0\0\x01\0\x85a\xff')}`, 'cannot be imported', true],
+      [library('end'), 'Error compiling function', true],
+      [library('x()'), 'Error registering functions', true],
+      [library(body, '#!lua'), 'Library name was not given', false],
+      [library() + library(body, '#!lua name=m'), 'Function f already exists', false],
+    ] as const) {
+      for (const flags of [' --replace --yes', ' --merge', ...(isFoundByDryRun ? [' --dry-run'] : [])]) {
+        const { code, err } = await pipe(world, rdbOf(records), flags);
+        expect([code, err]).toEqual([2, expect.stringContaining(problem)]);
+      }
+      expect(await world.keysOf(target)).toEqual({ '0 old': '1' });
+      await target.set('old', 1);
+    }
+    await world.run('config set scripts.enabled false --yes');
+    expect((await pipe(world, rdbOf(library()), ' --replace --yes')).out).toContain(
+      'function libraries skipped',
+    );
+    expect(await world.keysOf(target)).toEqual({ '0 new': '2' });
+  });
+});
+
+test("a file that can't fit changes nothing, unless its keys may be evicted", () => {
+  const world = new FollowingWorld(7, 3);
+  const value = 'v'.repeat(100_000);
+  const file = exportOf(Array.from({ length: 80 }, (_, i) => stateOf(`page:${i}`, value)));
+  return world.play(async (_source, target) => {
+    const refusal = async (chunks: Buffer[], flags: string): Promise<string> => {
+      const { code, err } = await pipe(world, chunks, flags);
+      expect([code, await world.keysOf(target)]).toEqual([3, { '0 old': '1' }]);
+      await target.set('old', 1);
+      return err;
+    };
+    await target.set('old', 1);
+    await world.run('config set memory.max 4mb --yes');
+    for (const flags of [' --replace --yes', ' --merge'])
+      expect(await refusal(file, flags)).toMatch(/need 7.6 MiB of memory, and the cluster has 4.0 MiB/);
+    const large = [
+      Buffer.from('REDIS0004\x00\x01k\x80\x04\0\0\x01', 'latin1'),
+      Buffer.alloc(2 ** 26 + 1),
+      Buffer.of(255),
+    ];
+    expect(await refusal(large, ' --replace --yes')).toContain(
+      'the key k in database 0 has a value or element above',
+    );
+    await world.run('config set eviction.policy lru --yes');
+    expect(await refusal(file, ' --replace --yes')).toContain("doesn't fit");
+    expect((await pipe(world, file, ' --merge')).out).toContain('imported 80 keys');
+  });
+});
+
 test('an interrupted import of one database does not let the next import empty the other databases', () => {
   const world = new FollowingWorld(2);
   return world.play(async (_source, target) => {

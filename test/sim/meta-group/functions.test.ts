@@ -161,7 +161,7 @@ test('imports and a standby copy libraries, and a standby accepts no others', ()
   world.source.ask(load('f', 'return 1'));
   return world.play(async (_source, target) => {
     expect((await importCode(library('own', 'return 7'), '--merge')).code).toBe(0);
-    expect((await importCode('return 1', '--replace --yes')).out).toContain('function libraries skipped');
+    expect((await importCode('return 1', '--replace --yes')).err).toContain('a function library is invalid');
     expect(await target.call('FCALL', 'own', 0)).toBe(7);
     const follower = world.start('follow source:1');
     await world.until(() => follower.notes.some((note) => note.startsWith('the copy is complete')));

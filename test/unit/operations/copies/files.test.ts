@@ -210,8 +210,9 @@ describe('an RDB file', () => {
     const isInDoubt = async (bytes: Buffer): Promise<boolean> => {
       let found = false;
       await checkEntries(
+        'it',
         entriesOf('it', Readable.from([bytes]), (_, isWarning) => (found ||= isWarning)),
-        { choice: null, prefixes: ALL_KEYS },
+        { choice: null, prefixes: ALL_KEYS, mode: 'reject' },
         { placements: NO_PLACEMENTS, clusterMs: 0 },
       );
       return found;
