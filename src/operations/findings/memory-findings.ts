@@ -3,7 +3,12 @@
  * eviction on or off is never among those that can be run as is. The text has it, after its condition.
  */
 import { decodeUtf8, encodeUtf8, isSdkKey, numbered } from '../../foundation/base/index.js';
-import { patternProblem, type PrefixRule, type RuleReport } from '../../foundation/settings/rules/index.js';
+import {
+  emptyRule,
+  patternProblem,
+  type PrefixRule,
+  type RuleReport,
+} from '../../foundation/settings/rules/index.js';
 import { ruleArguments, ruleReportsOf, usageOf } from '../node-status.js';
 import { bytesText, count } from '../text.js';
 import { nodesText, reportOf, type Facts, type NodeFacts } from './facts.js';
@@ -106,15 +111,7 @@ function evictingRule(pattern: string, rules: readonly PrefixRule[]): PrefixRule
   const bytes = encodeUtf8(pattern);
   // The SDK decides which of its own keys may go. A dash would start an option, and a backtick would end the command.
   if (isSdkKey(bytes, 0, bytes.length) || /^-|`/.test(pattern)) return null;
-  const rule = rules.find((each) => each.pattern === pattern) ?? {
-    pattern,
-    ttlMs: null,
-    maxMemoryBytes: null,
-    maxDiskBytes: null,
-    evict: null,
-    redeliver: false,
-    ordered: false,
-  };
+  const rule = rules.find((each) => each.pattern === pattern) ?? emptyRule(pattern);
   // A rule that redelivers is for queues.
   return rule.redeliver || rule.evict === 'lfu' || rule.evict === 'lru' ? null : { ...rule, evict: 'lfu' };
 }

@@ -50,14 +50,9 @@ export function patternProblem(pattern: string): string | null {
   );
 }
 
-/** White space separates a rule's options, except next to a number within a value, as in `ttl=2 h 5 min`. */
-const BETWEEN_OPTIONS = /(?<!\s)\s+(?=[\w-]+=)|(?<![\d\s])\s+(?![\d\s])/;
-
-/** Reads a rule from its pattern and the value of its setting. */
-export function readRule(pattern: string, text: string): RuleOrProblem {
-  const problem = patternProblem(pattern);
-  if (problem !== null) return { ok: false, problem };
-  let rule: PrefixRule = {
+/** A rule that sets no option. */
+export function emptyRule(pattern: string): PrefixRule {
+  return {
     pattern,
     ttlMs: null,
     maxMemoryBytes: null,
@@ -66,6 +61,16 @@ export function readRule(pattern: string, text: string): RuleOrProblem {
     redeliver: false,
     ordered: false,
   };
+}
+
+/** White space separates a rule's options, except next to a number within a value, as in `ttl=2 h 5 min`. */
+const BETWEEN_OPTIONS = /(?<!\s)\s+(?=[\w-]+=)|(?<![\d\s])\s+(?![\d\s])/;
+
+/** Reads a rule from its pattern and the value of its setting. */
+export function readRule(pattern: string, text: string): RuleOrProblem {
+  const problem = patternProblem(pattern);
+  if (problem !== null) return { ok: false, problem };
+  let rule = emptyRule(pattern);
   for (const word of text.trim().split(BETWEEN_OPTIONS)) {
     const [, name = '', value = ''] = /^(.*?)=(.*)$/.exec(word) ?? [];
     const expected = (what: string): RuleOrProblem => ({
