@@ -15,6 +15,7 @@ import {
 } from './findings/facts.js';
 import { SEVERITIES, type Finding } from './findings/finding.js';
 import { findInLinks } from './findings/link-findings.js';
+import { findFullLeases } from './findings/lease-findings.js';
 import { findEvictions, findFullMemory, findFullPrefixes } from './findings/memory-findings.js';
 import { withDnsFinding } from './findings/dns-findings.js';
 import { findInEncryption, findInNodes } from './findings/node-findings.js';
@@ -84,6 +85,7 @@ export function diagnose(facts: Facts): Finding[] {
     ...findIdleCores(facts),
     ...findFullMemory(facts),
     ...findFullPrefixes(facts),
+    ...findFullLeases(facts),
     ...findEvictions(facts),
     ...findIncompleteIndexes(facts),
     ...findLimitHits(facts),

@@ -22,10 +22,12 @@ const FAILING_KINDS: ReadonlySet<FindingKind> = new Set([
   'commands_hanging',
   'connections_rejected',
   'disk_full',
+  'leases_full',
   'memory_full',
   'memory_low',
   'prefix_full',
   'restore_unfinished',
+  'results_full',
   'transactions_stuck',
 ]);
 

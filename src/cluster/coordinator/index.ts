@@ -10,6 +10,7 @@ export {
   partOfMachineLimit,
   hasSpareMemory,
   minimumShareOf,
+  obtainableShareOf,
   hasUnassignedMemory,
   isShortOfMemory,
   isUnderPressure,

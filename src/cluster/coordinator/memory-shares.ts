@@ -75,6 +75,8 @@ export function chargeBytesMax({ bytesMax }: NodeLimits): number {
 export type ShardUse = Pick<MemoryRow, 'charge' | 'items' | 'budgetVersion' | 'budgetBytes' | 'budgetItems'> &
   Partial<MemoryRow>;
 
+type HeldMemory = Pick<ShardUse, 'charge' | 'items' | 'orphanedBytes' | 'evictableBytes'>;
+
 /** The aspects of a slot migration that affect memory. */
 export interface Copy {
   readonly sources: readonly GroupId[];
@@ -210,6 +212,22 @@ export function canYieldMemory(limits: NodeLimits, shardCount: number, use: Shar
   });
 }
 
+/** The share that a shard with this `budget` gets at most while its writes wait, if its machine also has the `others`. */
+export function obtainableShareOf(
+  limits: NodeLimits,
+  budget: NodeLimits,
+  others: readonly HeldMemory[],
+): NodeLimits {
+  const shareOf = (d: Dimension, present: number): number => {
+    const limit = d.limitOf(limits);
+    const floor = floorOf(limit, others.length + 1, d.floor);
+    const left = Math.floor(limit - sumOf(others.map((use) => Math.max(floor, partsOf(use, d).kept))));
+    if (limit === 0 || present === 0) return 0;
+    return left > present * (1 + SHORT_MOVE_RATIO) ? left : present;
+  };
+  return { bytesMax: shareOf(BYTES, budget.bytesMax), itemsMax: shareOf(ITEMS, budget.itemsMax) };
+}
+
 /** Whether the shard's writes have lacked memory that it couldn't free by evicting. */
 export function isUnderPressure(use: ShardUse | undefined): boolean {
   return use !== undefined && BYTES.neededOf(use) + ITEMS.neededOf(use) > 0;
@@ -230,7 +248,7 @@ function isShort(use: ShardUse, d: Dimension): boolean {
 interface Dimension {
   readonly limitOf: (limits: NodeLimits) => number;
   readonly shareOf: (share: MemoryShare) => number;
-  readonly useOf: (use: ShardUse) => number;
+  readonly useOf: (use: HeldMemory) => number;
   readonly budgetOf: (use: ShardUse) => number;
   readonly intakeOf: (use: ShardUse) => number;
   readonly evictedOf: (use: ShardUse) => number;
@@ -469,7 +487,7 @@ interface Need {
   readonly lacking: number;
 }
 
-function partsOf(use: ShardUse | undefined, d: Dimension): Pick<Need, 'kept' | 'orphans' | 'evictable'> {
+function partsOf(use: HeldMemory | undefined, d: Dimension): Pick<Need, 'kept' | 'orphans' | 'evictable'> {
   if (use === undefined || use.charge === 0) return { kept: 0, orphans: 0, evictable: 0 };
   const partOf = (bytes = 0): number => d.useOf(use) * Math.min(1, bytes / use.charge);
   const evictable = partOf(use.evictableBytes);

@@ -46,7 +46,7 @@ import {
   type MemoryShare,
   type MetaState,
 } from '../meta/index.js';
-import type { Logger, PeerNetwork } from '../../foundation/ports/index.js';
+import type { Logger, PeerNetwork, ReplicaMemory } from '../../foundation/ports/index.js';
 import {
   clusterSettingsOf,
   evictsKeys,
@@ -121,7 +121,7 @@ export class Memory {
   private restoreExcess: { readonly ratio: number; readonly bytes: number } | null = null;
   private restoreSettlesUntilMs: MonoMs = 0;
   private shardCount = 1;
-  private leaseLimit: LeaseAmount | null = null;
+  private shardLeaseLimit: LeaseAmount | null = null;
   /**
    * Reallocation stays urgent until this time, because the memory used by a slot migration is returned in several
    * steps.
@@ -203,6 +203,25 @@ export class Memory {
     return this.effective(this.deps.limits);
   }
 
+  /** The limits that the coordinator divides among the shards of this node's server. */
+  get dividedLimits(): NodeLimits {
+    return this.withRestoreExcess(this.ownLimits);
+  }
+
+  /** The limit on leases, and on results, in each shard that this node leads. Null means none. */
+  get leaseLimit(): LeaseAmount | null {
+    return this.shardLeaseLimit;
+  }
+
+  /** What each of this node's shards holds. */
+  get replicaMemory(): ReplicaMemory[] {
+    return [...this.deps.host.all()].flatMap((replica) => {
+      if (replica.machine.memory === undefined) return [];
+      const { group, charge, items, evictableBytes } = this.rowOf(replica, this.polledAtMs);
+      return { group, charge, items, evictableBytes };
+    });
+  }
+
   /** Whether a restore or a copy is the cluster's only writer. */
   private get hasLoader(): boolean {
     return this.deps.isRestoring() || (this.settings.readOnly?.writer ?? 0) !== 0;
@@ -248,7 +267,7 @@ export class Memory {
     const evenShare = evenShareOf(this.ownLimits, this.shardCount);
     const partOf = (limit: number): number => Math.ceil(LEASE_RATIO * limit) || Number.MAX_SAFE_INTEGER;
     this.isCache = evictsKeys(state);
-    this.leaseLimit =
+    this.shardLeaseLimit =
       this.isCache && evenShare.bytesMax + evenShare.itemsMax > 0
         ? { bytes: partOf(evenShare.bytesMax), items: partOf(evenShare.itemsMax) }
         : null;

@@ -59,13 +59,19 @@ export interface NodeReport {
   readonly dns?: readonly DnsProblem[];
   readonly coordinator?: NodeId;
   /** See server/monitor/full-shards.ts. */
-  readonly fullShards?: readonly {
-    readonly shard: number;
-    readonly limit: 'memory.max' | 'memory.maxItems' | 'size';
-    readonly isClusterLimit: boolean;
-    readonly isNodeFull: boolean;
-  }[];
+  readonly fullShards?: readonly (ReachedLimit & { readonly isNodeFull: boolean })[];
+  /** See server/monitor/full-leases.ts. */
+  readonly fullLeases?: readonly ReachedLimit[];
+  readonly fullResults?: readonly ReachedLimit[];
+  /** One for each shard and rule. With `ratio` times the rule's limit, the next call could start. */
+  readonly fullResultPrefixes?: readonly { readonly pattern: string; readonly ratio: number }[];
   readonly isRejectingConnections?: boolean;
+}
+
+export interface ReachedLimit {
+  readonly shard: number;
+  readonly limit: 'memory.max' | 'memory.maxItems' | 'size';
+  readonly isClusterLimit: boolean;
 }
 
 export function reportOf({ status }: NodeFacts): NodeReport {

@@ -72,6 +72,8 @@ export const FINDING_KINDS = [
   'small_nodes',
   'keys_evicted',
   'prefix_full',
+  'leases_full',
+  'results_full',
   'read_only',
   'index_incomplete',
   'limit_hit',

@@ -11,8 +11,8 @@ import {
 } from '../../foundation/settings/rules/index.js';
 import { ruleArguments, ruleReportsOf, usageOf } from '../node-status.js';
 import { bytesText, count } from '../text.js';
-import { nodesText, reportOf, type Facts, type NodeFacts } from './facts.js';
-import { notice, problem, type Finding } from './finding.js';
+import { nodesText, reportOf, type Facts, type NodeFacts, type ReachedLimit } from './facts.js';
+import { notice, problem, type Finding, type FindingKind } from './finding.js';
 
 export const SHOW_PREFIXES = 'quorate top --prefixes --once';
 const MORE_MEMORY = 'restart the nodes with a higher --memory-max, or add nodes with --join';
@@ -51,17 +51,25 @@ export function* findFullMemory(facts: Facts): Iterable<Finding> {
     `the cluster is rejecting writes: memory is full in ${count(shardsOf(memory).length, 'shard')}, on ${where}`,
     ...holders.map(({ text }) => text),
   ].join('; ');
+  yield lackOfMemory('memory_full', what, `${evictionAdvice(holders, facts)}. Otherwise delete keys`, causes);
+}
+
+/** A problem that a higher limit cures. `first` is the advice that needs no more memory. */
+export function lackOfMemory(
+  kind: FindingKind,
+  what: string,
+  first: string,
+  causes: readonly ReachedLimit[],
+): Finding {
   const limits = [...new Set(causes.map(({ limit }) => limit))];
-  const eviction = evictionAdvice(holders, facts);
   // A reset doesn't help a node whose own limit is as low.
   if (causes.every(({ isClusterLimit }) => isClusterLimit)) {
-    const next = `${eviction}. Otherwise delete keys, or raise the cluster's ${limits.join(' and ')}. To use the nodes' own limits instead`;
-    yield problem('memory_full', what, next, ...limits.map((name) => `quorate config reset ${name}`));
-  } else {
-    const flags = limits.map((name) => (name === 'memory.max' ? '--memory-max' : '--memory-max-items'));
-    const next = `${eviction}. Otherwise delete keys, restart the nodes with a higher ${flags.join(' and ')}, or add nodes with --join. To see what uses the memory`;
-    yield problem('memory_full', what, next, SHOW_PREFIXES);
+    const next = `${first}, or raise the cluster's ${limits.join(' and ')}. To use the nodes' own limits instead`;
+    return problem(kind, what, next, ...limits.map((name) => `quorate config reset ${name}`));
   }
+  const flags = limits.map((name) => (name === 'memory.max' ? '--memory-max' : '--memory-max-items'));
+  const next = `${first}, restart the nodes with a higher ${flags.join(' and ')}, or add nodes with --join. To see what uses the memory`;
+  return problem(kind, what, next, SHOW_PREFIXES);
 }
 
 /** A rule or prefix that has a large part of the data. */
@@ -130,7 +138,7 @@ function evictionOf(rule: PrefixRule): string {
 }
 
 /** Each rule, with its usage across the cluster. */
-function rulesIn({ nodes }: Facts): RuleReport[] {
+export function rulesIn({ nodes }: Facts): RuleReport[] {
   const reports = ruleReportsOf(nodes.map(({ status }) => status));
   return [...new Map(reports.map((rule) => [rule.pattern, rule])).values()].map((rule) =>
     usageOf(rule, reports),
@@ -159,26 +167,35 @@ export function findFullPrefixes(facts: Facts): Finding[] {
     const { pattern, maxMemoryBytes, maxDiskBytes, usedBytes, diskBytes, fullShards } = rule;
     if (fullShards === 0 || maxMemoryBytes === null) return [];
     const limitBytes = maxMemoryBytes + (maxDiskBytes ?? 0);
-    const raisedBytes = limitBytes * Math.max(2, Math.floor(rule.fullestShardRatio) + 1);
-    const raised =
-      maxDiskBytes === null
-        ? { ...rule, maxMemoryBytes: raisedBytes }
-        : { ...rule, maxDiskBytes: raisedBytes - maxMemoryBytes };
     const what =
       `writes to ${pattern} are being rejected: the prefix is full in ${count(fullShards, 'shard')}, ` +
       `and uses ${bytesText(usedBytes + diskBytes)} of ${bytesText(limitBytes)} in total`;
     const evicting = evictingRule(pattern, rules);
     const first = `the limit is divided among the shards. Delete keys with this prefix${evicting === null ? '' : `; ${evictionOf(evicting)}`}`;
-    if (maxDiskBytes !== null || hasMemoryFor(facts, (dataBytes) => dataBytes - usedBytes + raisedBytes))
-      return problem(
-        'prefix_full',
-        what,
-        `${first}. Or raise the limit`,
-        `quorate rules set ${ruleArguments(raised)}`,
-      );
-    const next = `${first}. A higher limit would take memory that other keys use, so add memory before you raise it. To see those keys`;
-    return problem('prefix_full', what, next, SHOW_PREFIXES);
+    return lackOfPrefixLimit('prefix_full', what, first, facts, rule, rule.fullestShardRatio);
   });
+}
+
+/** Like `lackOfMemory`, if more than `ratio` times a rule's limit cures the problem. */
+export function lackOfPrefixLimit(
+  kind: FindingKind,
+  what: string,
+  first: string,
+  facts: Facts,
+  rule: RuleReport,
+  ratio: number,
+): Finding {
+  const { maxDiskBytes, usedBytes } = rule;
+  const maxMemoryBytes = rule.maxMemoryBytes ?? 0;
+  const raisedBytes = (maxMemoryBytes + (maxDiskBytes ?? 0)) * Math.max(2, Math.floor(ratio) + 1);
+  const raised =
+    maxDiskBytes === null
+      ? { ...rule, maxMemoryBytes: raisedBytes }
+      : { ...rule, maxDiskBytes: raisedBytes - maxMemoryBytes };
+  if (maxDiskBytes !== null || hasMemoryFor(facts, (dataBytes) => dataBytes - usedBytes + raisedBytes))
+    return problem(kind, what, `${first}. Or raise the limit`, `quorate rules set ${ruleArguments(raised)}`);
+  const next = `${first}. A higher limit would take memory that other keys use, so add memory before you raise it. To see those keys`;
+  return problem(kind, what, next, SHOW_PREFIXES);
 }
 
 /** Whether the nodes could hold the data if one copy of it grew like this. It is also true if they have no known limit. */

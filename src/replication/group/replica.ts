@@ -375,6 +375,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.admission.isLoading = isLoading;
   }
 
+  /** See `setSpareMemory`. */
+  get hasSpareMemory(): boolean {
+    return this.admission.hasNodeSpareMemory;
+  }
+
   /** Whether writes wait for a larger budget instead of evicting, because a backup or a copy is being loaded. */
   get keepsLoadedKeys(): boolean {
     return this.admission.isLoading && this.admission.postponesEviction;

@@ -2,17 +2,20 @@
 import type { Dispatcher } from '../gateway/index.js';
 import type { CallHandlers, MemberContext, NodeService } from '../../cluster/membership/index.js';
 import { DebugService } from './debug-service.js';
+import { findFullLeases, type FullLeasesDeps } from './full-leases.js';
 import { FullPrefixes } from './full-prefixes.js';
 import { FullShards, type FullShardsDeps } from './full-shards.js';
 import { LoadHistory, LogStatistics } from './load-history.js';
 import { Monitor, type MonitorDeps } from './monitor.js';
 import { RecentCounter } from './recent-counts.js';
+import { SiblingMemory } from './sibling-memory.js';
 
 export type MonitoringDeps = Pick<
   MonitorDeps,
   'events' | 'dispatcher' | 'resp' | 'access' | 'limits' | 'memory' | 'writeRejection'
 > &
-  Pick<FullShardsDeps, 'memory'> & { readonly dispatcher: Pick<Dispatcher, 'hangs'> };
+  Pick<FullShardsDeps, 'memory'> &
+  Pick<FullLeasesDeps, 'memory'> & { readonly dispatcher: Pick<Dispatcher, 'hangs'> };
 
 export type MonitoringParts = ReturnType<typeof createMonitoring>;
 
@@ -57,7 +60,7 @@ export function createMonitoring(context: MemberContext, deps: MonitoringDeps) {
   } satisfies Partial<CallHandlers>;
   const logStatistics = new LogStatistics({ logger, metrics, samples: () => loadHistory.samples });
   const recent = new RecentCounter(metrics);
-  const fullShards = new FullShards({ ...context, memory: deps.memory });
+  const fullShards = new FullShards({ host, memory: deps.memory, siblings: new SiblingMemory(context) });
   const fullPrefixes = new FullPrefixes(context);
   const services: NodeService[] = [loadHistory, logStatistics, recent, fullShards, fullPrefixes, monitor];
   /** The recent past and the limits that have been reached, for the node's status. */
@@ -66,6 +69,7 @@ export function createMonitoring(context: MemberContext, deps: MonitoringDeps) {
     return {
       recent: recent.read(nowMs),
       fullShards: fullShards.find(),
+      ...findFullLeases({ host, memory: deps.memory }),
       isRejectingConnections:
         recent.isRejectingConnections(nowMs) || deps.resp.connectionCount >= connectionsMax,
       hang: deps.dispatcher.hangs.report(nowMs) ?? undefined,

@@ -95,6 +95,6 @@ function roomOf({ ceilingBytes, usage }: Rule): Room {
   return { freeBytes: ceilingBytes - bytes, limitBytes: ceilingBytes, usedBytes: bytes, keys: items };
 }
 
-function patternOf({ options }: Rule): string {
+export function patternOf({ options }: Rule): string {
   return `${decodeUtf8(options.prefix)}*`;
 }

@@ -3,25 +3,21 @@
  * (docs/decisions/0177-one-verdict.md). Followers count too, because a shard's smallest node limits it.
  */
 import { hasSlots, type MonoMs } from '../../foundation/base/index.js';
-import {
-  chargeBytesMax,
-  hasSpareMemory,
-  hasUnassignedMemory,
-  minimumShareOf,
-} from '../../cluster/coordinator/index.js';
-import type { ClusterView } from '../../cluster/membership/index.js';
+import { chargeBytesMax, obtainableShareOf, type NodeLimits } from '../../cluster/coordinator/index.js';
 import type { Memory } from '../../cluster/replicas/index.js';
-import { evictsKeys } from '../../foundation/settings/index.js';
 import type { Replica } from '../../replication/group/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { Kv } from '../../shard/kv/index.js';
 import { isLargestBudget, SHARD_BYTES_MAX } from '../../shard/store/index.js';
 import { findWriteSizes, lacksRoom, neededAfterRejection, type Room } from './next-write.js';
+import type { SiblingMemory } from './sibling-memory.js';
+
+export type MemoryLimit = 'memory.max' | 'memory.maxItems';
 
 export interface FullShard {
   readonly shard: number;
   /** `size` is the limit of every shard, which no setting raises. */
-  readonly limit: 'memory.max' | 'memory.maxItems' | 'size';
+  readonly limit: MemoryLimit | 'size';
   /** Whether the cluster's setting is what limits the node, and not the node's own. */
   readonly isClusterLimit: boolean;
   /** False if this node has memory for the shard, whose budget has nevertheless failed to grow. */
@@ -30,14 +26,14 @@ export interface FullShard {
 
 export interface FullShardsDeps {
   readonly host: Pick<Host, 'all'>;
-  readonly view: Pick<ClusterView, 'state'>;
-  readonly memory: Pick<Memory, 'ownLimits' | 'configuredLimits'>;
+  readonly siblings: SiblingMemory;
+  readonly memory: Pick<Memory, 'ownLimits' | 'configuredLimits' | 'dividedLimits' | 'replicaMemory'>;
 }
 
 /** A rejection that still applies. It tells what the sizes alone don't. */
 interface Rejection {
   readonly neededBytes: number;
-  /** Whether the budget didn't grow although this node had memory, as when the server's other processes hold it. */
+  /** Whether the budget didn't grow although this node had memory, as when a follower has none. */
   readonly isStuck: boolean;
 }
 
@@ -45,6 +41,7 @@ interface Shard extends Room {
   readonly replica: Replica;
   readonly kv: Kv;
   readonly evictableBytes: number;
+  readonly itemsMax: number;
 }
 
 export class FullShards {
@@ -53,72 +50,88 @@ export class FullShards {
 
   constructor(private readonly deps: FullShardsDeps) {}
 
-  poll(): void {
+  poll(nowMs: MonoMs): void {
+    const { host, siblings } = this.deps;
     const isDue = (replica: Replica): boolean =>
       this.hasNewRejection(replica) || this.rejections.has(replica);
-    if ([...this.deps.host.all()].some(isDue)) this.find();
+    siblings.poll(nowMs, siblings.exist && this.shards().some((shard) => this.lackedBy(shard) !== null));
+    if ([...host.all()].some(isDue)) this.find();
   }
 
   find(): FullShard[] {
-    const { ownLimits, configuredLimits } = this.deps.memory;
-    const shards = [...this.deps.host.all()].flatMap(shardOf);
-    return shards.flatMap((shard) => {
-      const limit = this.reachedLimit(shard, shards);
+    const { memory } = this.deps;
+    return this.shards().flatMap((shard) => {
+      const limit = this.reachedLimit(shard);
       if (limit === null) return [];
-      const field = limit === 'memory.maxItems' ? 'itemsMax' : 'bytesMax';
-      const isClusterLimit = limit !== 'size' && ownLimits[field] !== configuredLimits[field];
-      return { shard: shard.replica.group, limit, isClusterLimit, isNodeFull: !this.mayGrow(shard, shards) };
+      const isClusterLimit = limit !== 'size' && isSetByCluster(memory, limit);
+      return { shard: shard.replica.group, limit, isClusterLimit, isNodeFull: !this.mayGrow(shard) };
     });
   }
 
-  private reachedLimit(shard: Shard, all: readonly Shard[]): FullShard['limit'] | null {
-    const { replica, kv, freeBytes, evictableBytes } = shard;
-    const { budget } = kv;
+  private shards(): Shard[] {
+    return [...this.deps.host.all()].flatMap(shardOf);
+  }
+
+  private reachedLimit(shard: Shard): FullShard['limit'] | null {
+    const { replica, kv } = shard;
     if (this.hasNewRejection(replica)) {
       this.lackedAtMs.set(replica, replica.lackedMemoryAtMs);
       const wholeBytes = Math.min(chargeBytesMax(this.deps.memory.ownLimits) || Infinity, SHARD_BYTES_MAX);
-      this.rejections.set(replica, {
-        neededBytes: neededAfterRejection(shard, wholeBytes),
-        isStuck: this.mayGrow(shard, all),
-      });
+      const rejection = { neededBytes: neededAfterRejection(shard, wholeBytes), isStuck: false };
+      this.rejections.set(replica, rejection);
+      rejection.isStuck = this.mayGrow(shard);
     }
-    const { neededBytes = 0, isStuck = false } = this.rejections.get(replica) ?? {};
+    const limit = this.lackedBy(shard);
+    if (limit === null) this.rejections.delete(replica);
+    if (limit === null || !hasSlots(kv.ownership)) return null;
+    if (limit === 'memory.max' && isLargestBudget(kv.budget)) return 'size';
+    return this.rejections.get(replica)?.isStuck === true || !this.mayGrow(shard) ? limit : null;
+  }
+
+  /** Whether the next write would wait for a larger budget, and the server has enough memory for that. */
+  private mayGrow({ replica, kv }: Shard): boolean {
+    if (!replica.hasSpareMemory) return false;
+    const { memory, siblings } = this.deps;
+    // A shard that is moving between two processes counts once, as it does for the coordinator.
+    const others = new Map([...siblings.replicas, ...memory.replicaMemory].map((one) => [one.group, one]));
+    others.delete(replica.group);
+    const budget = obtainableShareOf(memory.dividedLimits, kv.budget, [...others.values()]);
+    return this.lackedBy(shardWith(budget, replica, kv)) === null;
+  }
+
+  /** The limit whose part in the shard's budget has no room for the next write. */
+  private lackedBy(shard: Shard): MemoryLimit | null {
+    const { replica, kv, freeBytes, evictableBytes } = shard;
     const lacksBytes =
-      freeBytes < neededBytes || lacksRoom(shard, () => findWriteSizes(replica.machine, shard, () => true));
-    const lacksItems = evictableBytes === 0 && kv.itemCount >= (budget.itemsMax || Infinity);
-    if (!lacksBytes && !lacksItems) this.rejections.delete(replica);
-    if (!(lacksBytes || lacksItems) || !hasSlots(kv.ownership)) return null;
-    if (lacksBytes && isLargestBudget(budget)) return 'size';
-    if (!isStuck && this.mayGrow(shard, all)) return null;
-    return lacksBytes ? 'memory.max' : 'memory.maxItems';
+      freeBytes < (this.rejections.get(replica)?.neededBytes ?? 0) ||
+      lacksRoom(shard, () => findWriteSizes(replica.machine, shard, () => true));
+    if (lacksBytes) return 'memory.max';
+    return evictableBytes === 0 && kv.itemCount >= (shard.itemsMax || Infinity) ? 'memory.maxItems' : null;
   }
 
   private hasNewRejection(replica: Replica): boolean {
     return replica.isOutOfMemory && replica.lackedMemoryAtMs !== this.lackedAtMs.get(replica);
   }
+}
 
-  /** Whether a write would wait for memory that the node's other shards don't use, or can free. */
-  private mayGrow(shard: Shard, all: readonly Shard[]): boolean {
-    const { ownLimits } = this.deps.memory;
-    const { bytesMax, itemsMax } = shard.kv.budget;
-    const isCache = evictsKeys(this.deps.view.state);
-    const minimum = isCache ? minimumShareOf(ownLimits, all.length) : { bytesMax: 0, itemsMax: 0 };
-    let [bytes, items] = [Math.max(bytesMax, shard.usedBytes), Math.max(itemsMax, shard.keys)];
-    for (const { usedBytes, keys, evictableBytes } of all.filter((other) => other !== shard)) {
-      const keptRatio = 1 - evictableBytes / Math.max(1, usedBytes);
-      bytes += Math.max(minimum.bytesMax, keptRatio * usedBytes);
-      items += Math.max(minimum.itemsMax, keptRatio * keys);
-    }
-    return (isCache ? hasUnassignedMemory : hasSpareMemory)(ownLimits, bytes, items);
-  }
+export function isSetByCluster(
+  memory: Pick<Memory, 'ownLimits' | 'configuredLimits'>,
+  limit: MemoryLimit,
+): boolean {
+  const field = limit === 'memory.maxItems' ? 'itemsMax' : 'bytesMax';
+  return memory.ownLimits[field] !== memory.configuredLimits[field];
 }
 
 function shardOf(replica: Replica): Shard[] {
   const kv = replica.machine.memory;
   if (kv === undefined || replica.halt !== null || replica.isInstalling) return [];
-  const limitBytes = Math.min(kv.budget.bytesMax || Infinity, SHARD_BYTES_MAX);
+  return [shardWith(kv.budget, replica, kv)];
+}
+
+function shardWith({ bytesMax, itemsMax }: NodeLimits, replica: Replica, kv: Kv): Shard {
+  const limitBytes = Math.min(bytesMax || Infinity, SHARD_BYTES_MAX);
   const evictableBytes = kv.evictor === null ? 0 : kv.evictableBytes();
   const { charge: usedBytes, itemCount: keys } = kv;
   const freeBytes = limitBytes - usedBytes + evictableBytes;
-  return [{ replica, kv, freeBytes, limitBytes, usedBytes, keys, evictableBytes }];
+  return { replica, kv, freeBytes, limitBytes, usedBytes, keys, evictableBytes, itemsMax };
 }

@@ -2,6 +2,7 @@
  * This node's own responses to the calls in monitor.proto. The responses include all key names. Names that the user may
  * not see are removed afterward (access/call-permissions.ts).
  */
+import type { Memory } from '../../cluster/replicas/index.js';
 import type { AccessControl } from '../access/index.js';
 import type { RespServer } from '../api/index.js';
 import { SLOT_COUNT, type NodeId, type WallMs } from '../../foundation/base/index.js';
@@ -35,6 +36,7 @@ export interface NodeStatsDeps {
   readonly nodeId: NodeId;
   readonly view: Pick<ClusterView, 'map'>;
   readonly clock: Clock;
+  readonly memory: Pick<Memory, 'replicaMemory'>;
   /** The memory limits in this node's own settings. */
   readonly limits: NodeLimits;
   readonly access: { readonly control: AccessControl };
@@ -118,6 +120,7 @@ export class NodeStats {
       conflicts: shardsOnly ? undefined : transactions.usage(),
       memoryBytesMax,
       memoryItemsMax,
+      replicas: this.deps.memory.replicaMemory,
       limits: shardsOnly ? [] : limitMeter.usage(),
     };
   }

@@ -269,6 +269,9 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly leases: LeaseAmount;
   /** See state/results.ts. */
   readonly results: LeaseAmount;
+  readonly keepsResults: boolean;
+  /** Whether an `idempotent` call of this size could start under a prefix without a memory limit. */
+  hasRoomForCall(call: LeaseAmount, limit: LeaseAmount): boolean;
   /** What TYPE would reply for a key that has such a charge. */
   storedTypeOf(database: number, hash: number, key: Uint8Array): string;
   /** See requests/trial-run.ts. No entry may be paused. */

@@ -83,6 +83,7 @@ export {
   type FeedPosition,
 } from './feed/feed.js';
 export type { LeaseAmount } from './state/leases.js';
+export { NEW_CALL_RATIO, resultBytesMaxOf, resultBytesUnder } from './state/results.js';
 export type { RealGrowth } from './requests/trial-run.js';
 export { encodeRouteStatus, readRouteStatus, type RouteStatus } from './requests/route-status.js';
 export { PendingEvictions } from './rules/rule-evictor.js';

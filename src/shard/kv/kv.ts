@@ -93,6 +93,7 @@ import type { ShardRules } from './rules/shard-rules.js';
 import type { KeySampler } from './key-sampler.js';
 import { SLICE_STEPS, stepsForBytes, WorkDebt } from '../compute/index.js';
 import type { LeaseAmount } from './state/leases.js';
+import { hasRoomForResults, NEW_CALL_RATIO } from './state/results.js';
 import { NO_LINKS } from './state/key-links.js';
 import { RequestClock } from './state/request-clock.js';
 import { watchRetainedValues, type RetentionCheck } from './state/retained-values.js';
@@ -533,6 +534,14 @@ class ShardKv implements Kv, LocalState {
 
   get results(): LeaseAmount {
     return this.state.results;
+  }
+
+  get keepsResults(): boolean {
+    return this.state.keepsResults;
+  }
+
+  hasRoomForCall(call: LeaseAmount, limit: LeaseAmount): boolean {
+    return hasRoomForResults(this.state, null, call, limit, NEW_CALL_RATIO);
   }
 
   get keptCharge(): number {

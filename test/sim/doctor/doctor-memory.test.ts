@@ -1,6 +1,7 @@
 /** The verdict follows the state of the memory, and the advice about it cures the cause without losing keys. */
 import { afterEach, expect, test, vi } from 'vitest';
 
+import { MACHINE_LABEL } from '../../../src/foundation/base/index.js';
 import type { Finding } from '../../../src/operations/doctor.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';
 
@@ -89,6 +90,57 @@ test('memory is full before any write is rejected, and after a failover', async 
   expect((await world.find('memory_full')).commands).toEqual([
     expect.stringContaining('reset memory.maxItems '),
   ]);
+});
+
+/** One server with two processes, each of which has one of the two shards. */
+async function twoProcesses(limit: string, value: string): Promise<DoctorWorld> {
+  keyCount = 0;
+  const world = new DoctorWorld(2, 1, { nodes: 2, replicas: 1 });
+  for (const machine of world.cluster.machines)
+    world.restart(machine, { label: [`${MACHINE_LABEL}a`], processes: 2 });
+  world.set(limit, value);
+  world.run(10_000);
+  expect(world.leaderOf(1)).not.toBe(world.leaderOf(2));
+  return world;
+}
+
+async function isFull(world: DoctorWorld): Promise<boolean | undefined> {
+  return (await world.examine())?.some(({ kind }) => kind === 'memory_full');
+}
+
+// `{a}` and `{b}` are in different shards.
+test.each([
+  ['memory.max', '1mb'],
+  ['memory.maxItems', '200'],
+])("a server's processes together reach %s before any write is rejected", async (limit, value) => {
+  const world = await twoProcesses(limit, value);
+  expect(write(world, '{a}:', 100)).toBe(0);
+  do {
+    write(world, '{b}:', 1);
+    expect(world.number('DBSIZE')).toBe(keyCount);
+    world.run(1_000);
+  } while (!(await isFull(world)));
+  world.run(40_000);
+  expect(await healthOf(world)).toBe('failing');
+  write(world, '{b}:', 1);
+  expect(world.number('DBSIZE')).toBe(keyCount - 1);
+  world.ask(['DEL', ...Array.from({ length: 60 }, (_, i) => `{a}:${i}`)]);
+  // After a wait in vain, the shard rejects writes until the other one's next report has raised its budget.
+  world.run(7_000);
+  expect(await isFull(world)).toBe(false);
+  write(world, '{b}:', 20);
+  expect(world.number('DBSIZE')).toBe(keyCount - 61);
+});
+
+test("memory is not full while a server's other process can evict", async () => {
+  const world = await twoProcesses('memory.max', '1mb');
+  await world.json('rules set {a}:* --evict lru --yes');
+  expect(write(world, '{a}:', 300)).toBe(0);
+  for (let round = 0; round < 30; round++) {
+    expect(write(world, '{b}:', 5)).toBe(0);
+    world.run(600);
+    expect(await isFull(world)).toBe(false);
+  }
 });
 
 test('values that are a large part of the memory fill it, but one that is too large does not', async () => {

@@ -74,3 +74,18 @@ test(
     }
   }),
 );
+
+test(
+  'results are reported as full just before an idempotent call is rejected',
+  playing(async (cache, world) => {
+    await world.set('memory.max', '1mb');
+    await world.set('eviction.policy', 'lru');
+    await world.sleep(5_000);
+    let calls = 0;
+    const pay = (): Promise<string> => cache.idempotent(`pay:${calls++}`, () => 'x'.repeat(8000));
+    while (!(await problemsOf(world)).includes('results_full')) await pay();
+    await expect(Promise.all(Array.from({ length: 30 }, pay))).rejects.toMatchObject({
+      code: 'OUT_OF_MEMORY',
+    });
+  }),
+);

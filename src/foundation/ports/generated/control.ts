@@ -4740,9 +4740,11 @@ export interface UsageResponse {
   /** Unset if there have been no recent conflicts. */
   readonly conflicts?: ConflictUsage | undefined;
   readonly limits: readonly LimitUsage[];
+  /** Each replica of a shard on this node, including followers. */
+  readonly replicas: readonly ReplicaMemory[];
 }
 export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */ pb.messageType({
-  create: (): UsageResponse => ({ node: 0, windowMs: 0, prefixes: [], memoryBytesMax: 0, memoryItemsMax: 0, shards: [], conflicts: undefined, limits: [] }),
+  create: (): UsageResponse => ({ node: 0, windowMs: 0, prefixes: [], memoryBytesMax: 0, memoryItemsMax: 0, shards: [], conflicts: undefined, limits: [], replicas: [] }),
   readField(m: pb.Draft<UsageResponse>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.node = r.expect(tag, 0).uint32(); return;
@@ -4753,6 +4755,7 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
       case 8: m.shards = pb.append(m.shards, pb.readMessage(r, tag, SHARD_USAGE)); return;
       case 9: m.conflicts = pb.readMessage(r, tag, CONFLICT_USAGE, m.conflicts); return;
       case 10: m.limits = pb.append(m.limits, pb.readMessage(r, tag, LIMIT_USAGE)); return;
+      case 11: m.replicas = pb.append(m.replicas, pb.readMessage(r, tag, REPLICA_MEMORY)); return;
       default: r.skip(tag);
     }
   },
@@ -4765,8 +4768,37 @@ export const USAGE_RESPONSE: pb.JsonMessageType<UsageResponse> = /* @__PURE__ */
     pb.writeMessages(w, 8, SHARD_USAGE, m.shards);
     pb.writeMessage(w, 9, CONFLICT_USAGE, m.conflicts, false);
     pb.writeMessages(w, 10, LIMIT_USAGE, m.limits);
+    pb.writeMessages(w, 11, REPLICA_MEMORY, m.replicas);
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, shards: pb.listSchema(SHARD_USAGE.schema(use)), conflicts: CONFLICT_USAGE.schema(use), limits: pb.listSchema(LIMIT_USAGE.schema(use)) }, [], ['conflicts']),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { node: pb.SCALAR_SCHEMAS.uint32, windowMs: pb.SCALAR_SCHEMAS.uint64, prefixes: pb.listSchema(PREFIX_USAGE_INFO.schema(use)), memoryBytesMax: pb.SCALAR_SCHEMAS.uint64, memoryItemsMax: pb.SCALAR_SCHEMAS.uint64, shards: pb.listSchema(SHARD_USAGE.schema(use)), conflicts: CONFLICT_USAGE.schema(use), limits: pb.listSchema(LIMIT_USAGE.schema(use)), replicas: pb.listSchema(REPLICA_MEMORY.schema(use)) }, [], ['conflicts']),
+});
+
+export interface ReplicaMemory {
+  readonly group: number;
+  /** The bytes and items that count against the budget. */
+  readonly charge: number;
+  readonly items: number;
+  /** The part of `charge` that can be evicted or moved to disk. */
+  readonly evictableBytes: number;
+}
+export const REPLICA_MEMORY: pb.JsonMessageType<ReplicaMemory> = /* @__PURE__ */ pb.messageType({
+  create: (): ReplicaMemory => ({ group: 0, charge: 0, items: 0, evictableBytes: 0 }),
+  readField(m: pb.Draft<ReplicaMemory>, r: pb.WireReader, tag: number) {
+    switch (tag >>> 3) {
+      case 1: m.group = r.expect(tag, 0).uint32(); return;
+      case 2: m.charge = r.expect(tag, 0).uint64(); return;
+      case 3: m.items = r.expect(tag, 0).uint64(); return;
+      case 4: m.evictableBytes = r.expect(tag, 0).uint64(); return;
+      default: r.skip(tag);
+    }
+  },
+  writeFields(w: pb.WireWriter, m: Partial<ReplicaMemory>) {
+    pb.writeUint32(w, 1, pb.clamp32(m.group));
+    pb.writeUint64(w, 2, pb.clamp64(m.charge));
+    pb.writeUint64(w, 3, pb.clamp64(m.items));
+    pb.writeUint64(w, 4, pb.clamp64(m.evictableBytes));
+  },
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { group: pb.SCALAR_SCHEMAS.uint32, charge: pb.SCALAR_SCHEMAS.uint64, items: pb.SCALAR_SCHEMAS.uint64, evictableBytes: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 /** The commands that ran into a locked key on this node. */

@@ -46,13 +46,22 @@ export function hasRoomForResults(
     );
   }
   for (let rule = longest; rule !== null; rule = rule.parent) {
-    if (rule.bytesMax === 0 || !rule.evicts || rule.hasTier) continue;
-    let { bytes } = more;
-    for (let database = 0; database < DATABASE_COUNT; database++)
-      bytes += resultBytesOf(rule.usage.chargesIn(database));
-    if (bytes > ratio * PREFIX_RATIO * rule.bytesMax) return false;
+    const bytesMax = resultBytesMaxOf(rule);
+    if (bytesMax !== Infinity && resultBytesUnder(rule) + more.bytes > ratio * bytesMax) return false;
   }
   return true;
+}
+
+/** Infinity unless the results have a limit of their own within the rule's. */
+export function resultBytesMaxOf(rule: Rule): number {
+  return rule.bytesMax === 0 || !rule.evicts || rule.hasTier ? Infinity : PREFIX_RATIO * rule.bytesMax;
+}
+
+export function resultBytesUnder({ usage }: Rule): number {
+  let bytes = 0;
+  for (let database = 0; database < DATABASE_COUNT; database++)
+    bytes += resultBytesOf(usage.chargesIn(database));
+  return bytes;
 }
 
 function resultBytesOf({ result, running }: LifetimeCharges): number {

@@ -163,6 +163,7 @@ const SAMPLES: {
     request: { shardsOnly: true },
     response: {
       ...{ node: 1, windowMs: 2, prefixes: [], memoryBytesMax: 3, memoryItemsMax: 4 },
+      replicas: [{ group: 1, charge: 2, items: 3, evictableBytes: 4 }],
       limits: [
         {
           ...{ kind: 'slot', node: 1, shard: 2, slot: 3, prefix: '', database: 0 },
