@@ -28,6 +28,7 @@ import { copyCheckpoint, copyLog, type CopyDeps } from './copy-shard.js';
 import type { BackupKey } from './encryption.js';
 import { TargetError } from './errors.js';
 import {
+  backupIdAt,
   cutName,
   dataName,
   LOG_PART_BYTES_MAX,
@@ -66,6 +67,7 @@ const LOSSES_MAX = 3;
 const LOGS_AT_ONCE = 16;
 const PART_BYTES = LOG_PART_BYTES_MAX / 4;
 const LOG_FILE_BYTES = 8 * 1024 * 1024;
+const ID_SUFFIX_BYTES = 4;
 
 type Cut = ControlMethods['backupCut']['response'];
 
@@ -77,7 +79,7 @@ interface Chain {
   readonly log: readonly LogPart[];
 }
 
-export interface WriterOptions extends CopyDeps, Pick<Manifest, 'id' | 'beganMs' | 'intervalMs'> {
+export interface WriterOptions extends CopyDeps, Pick<Manifest, 'intervalMs'> {
   readonly pauseMsMax: number;
 }
 
@@ -110,7 +112,18 @@ export class BackupWriter {
   private pauseMs = FIRST_PAUSE_MS;
   private renewedAtMs = 0;
 
-  constructor(private readonly options: WriterOptions) {
+  /** Starts a new backup, whose time and ID come from the cluster's clock. Call `close` when it is done. */
+  static async begin(options: WriterOptions): Promise<BackupWriter> {
+    const { calls } = options;
+    const { nowMs: beganMs } = await calls.askLeader(META_GROUP, 'backupBegin', {});
+    return new BackupWriter(options, backupIdAt(beganMs, calls.randomId(ID_SUFFIX_BYTES)), beganMs);
+  }
+
+  private constructor(
+    private readonly options: WriterOptions,
+    readonly id: string,
+    readonly beganMs: number,
+  ) {
     ({ calls: this.calls, target: this.target, pace: this.pace, key: this.key } = options);
     this.wanted = this.calls.shards.toSorted((a, b) => a.firstSlot - b.firstSlot).map(({ id }) => id);
     this.calls.onCall = () => {
@@ -297,7 +310,8 @@ export class BackupWriter {
   }
 
   private describe(cut: Cut, meta: BackupFile): WrittenCut & { readonly name: string } {
-    const { id, beganMs, intervalMs } = this.options;
+    const { id, beganMs } = this;
+    const { intervalMs } = this.options;
     const shards = cut.shards.flatMap(({ position, committed, skipped }): ShardBackup[] => {
       const chain = this.chains.get(position.id);
       if (chain === undefined || !hasSlots(position)) return [];
@@ -318,7 +332,7 @@ export class BackupWriter {
   }
 
   private newName(kind: string): string {
-    return dataName(this.options.id, this.cut, ++this.serial, kind);
+    return dataName(this.id, this.cut, ++this.serial, kind);
   }
 
   private async readBack(file: BackupFile): Promise<void> {
@@ -339,7 +353,7 @@ export class BackupWriter {
     this.renewedAtMs = this.nowMs;
     const logs = [...chains].map(([shard, { end }]) => ({ shard, after: end.index }));
     if (copying !== null && !chains.has(copying)) logs.push({ shard: copying, after: 0 });
-    const request = { reader: this.options.id, logs };
+    const request = { reader: this.id, logs };
     await Promise.allSettled(
       calls.cluster.nodes
         .filter(({ isAlive }) => isAlive)

@@ -25,7 +25,6 @@ import { forEachFile, missingFiles, unfinishedIds, type Target } from './target.
 
 /** The cluster stores the target's name only for display, and has little space for it. */
 export const TARGET_LENGTH_MAX = 400;
-export const ID_SUFFIX_BYTES = 4;
 /** A backup that has no manifest and is younger than this may still be in progress in another command. */
 const WRITING_MS_MAX = 24 * 3_600_000;
 
@@ -100,20 +99,10 @@ export async function beginBackup(
 ): Promise<{ writer: BackupWriter; result: BackupResult }> {
   // Check the target first, so that an unreachable target causes no work for the cluster.
   await target.sizes();
-  const { nowMs: beganMs } = await calls.askLeader(META_GROUP, 'backupBegin', {});
-  const id = backupIdAt(beganMs, calls.randomId(ID_SUFFIX_BYTES));
   const key = secret === null ? null : new BackupKey(plainSecretOf(secret));
   const pace = new Pace(calls.admin.ports, onProgress, rate);
-  const writer = new BackupWriter({
-    calls,
-    target,
-    pace,
-    key,
-    id,
-    beganMs,
-    intervalMs,
-    pauseMsMax: maxPause,
-  });
+  const writer = await BackupWriter.begin({ calls, target, pace, key, intervalMs, pauseMsMax: maxPause });
+  const { id, beganMs } = writer;
   const requireFiles = async (manifest: Manifest): Promise<void> => {
     const [lost] = missingFiles(filesOf(manifest), await target.sizes());
     if (lost !== undefined) throw lostFile(target, lost);

@@ -7,16 +7,15 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import path from 'node:path';
 
 import { isError } from '../../foundation/base/errors/index.js';
-import { META_GROUP, QuorateError } from '../../foundation/base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 import type { ValueView } from '../../replication/codec/index.js';
 import { unlessInterrupted, type AdminClient } from '../cluster.js';
 import { Pace, type OnProgress } from '../progress.js';
 import { BackupWriter } from './backup-writer.js';
 import { ClusterCalls } from './cluster-calls.js';
-import { ID_SUFFIX_BYTES } from './create.js';
 import { BackupKey } from './encryption.js';
 import { KeySelection, type RecordSink } from './key-selection.js';
-import { backupIdAt, type Manifest } from './manifest.js';
+import type { Manifest } from './manifest.js';
 import { readShard } from './shard-content.js';
 import { readMeta, Target, type BackupAdapters } from './target.js';
 
@@ -159,19 +158,8 @@ async function takeBackup(
   onProgress: OnProgress,
 ): Promise<Manifest> {
   const calls = await ClusterCalls.connect(admin);
-  const { nowMs: beganMs } = await calls.askLeader(META_GROUP, 'backupBegin', {});
-  const id = backupIdAt(beganMs, calls.randomId(ID_SUFFIX_BYTES));
   const pace = new Pace(admin.ports, onProgress, rate);
-  const writer = new BackupWriter({
-    calls,
-    target,
-    pace,
-    key,
-    id,
-    beganMs,
-    intervalMs: 0,
-    pauseMsMax: maxPause,
-  });
+  const writer = await BackupWriter.begin({ calls, target, pace, key, intervalMs: 0, pauseMsMax: maxPause });
   try {
     return (await pace.during(() => writer.addCut())).manifest;
   } finally {
