@@ -121,6 +121,8 @@ export type ReadIndexSource = (typeof ReadIndexSource)[keyof typeof ReadIndexSou
  * returned. The byte arrays are views that are valid only during the call.
  */
 export interface CommandSink {
+  /** Whether its command is no longer wanted, and must be rejected instead of waiting for memory. */
+  readonly isWithdrawn?: boolean;
   /** `bytes[start, end)` is the command's result, or an error that reports an unknown outcome. */
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void;
   /**

@@ -18,6 +18,7 @@
  * - A `prepare` that waited for a stuck transaction from the same coordinator is returned to the coordinator to be
  *   resent. A dead coordinator won't resend it. Without this rule, that coordinator's queued transactions would each
  *   take the lock and get stuck. So would a waiting `prepare` whose coordinator has given up and sent `finish`.
+ * - A `prepare` that has left the queue is withdrawn by its `finish`, which passes it if it waits for memory.
  * - A command leaves the queue before its deadline, not counting the time of the shard's long requests.
  */
 import {
@@ -110,6 +111,7 @@ class QueuedCommand implements CommandSink {
    * the `prepare` is returned to it instead of being run. The same is done after its transaction's `finish`.
    */
   isSuspect = false;
+  isWithdrawn = false;
 
   constructor(
     private readonly queue: LockQueue,
@@ -300,8 +302,10 @@ export class LockQueue {
   }
 
   private onFinish(bytes: Uint8Array, start: number, end: number): void {
-    for (const queued of this.waiting)
-      queued.isSuspect ||= queued.isPrepare && isFinishOf(queued.command, bytes, start);
+    const isAborted = (queued: QueuedCommand): boolean =>
+      queued.isPrepare && isFinishOf(queued.command, bytes, start);
+    for (const queued of this.waiting) queued.isSuspect ||= isAborted(queued);
+    for (const queued of this.inFlight) queued.isWithdrawn ||= isAborted(queued);
     const id = finishedIdOf(bytes, start, end);
     const key = id === null ? '' : transactionKeyOf(id);
     const part = this.transactions.prepared.get(key);

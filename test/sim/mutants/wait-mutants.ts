@@ -34,6 +34,14 @@ export const WAIT_MUTANTS: readonly Mutant[] = [
     replace: 'true || ',
   },
   {
+    name: 'aborted-memory-waiter-stays',
+    rule: 'a `finish` ends the wait of its `prepare` for memory',
+    arena: scenario('pipelineOutlastsItsBatch'),
+    file: ADMISSION,
+    find: 'batch.sinks[i]?.isWithdrawn === true',
+    replace: 'false',
+  },
+  {
     name: 'lock-wait-is-fixed',
     rule: "the wait for a lock follows the request's timeout",
     arena: scenario('lockWaitFollowsTimeout'),

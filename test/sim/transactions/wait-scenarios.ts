@@ -94,6 +94,31 @@ function lockFollowsMemoryWaiter(seed: number): void {
   assert.deepEqual(waiting(), ['OK']);
 }
 
+/** A pipeline runs in batches, and a batch gives up on a shard long before a write stops waiting for memory there. */
+function pipelineOutlastsItsBatch(seed: number): void {
+  for (const isForwarded of [false, true]) {
+    const world = new TransactionWorld(seed, 3, 5_000);
+    const letGrow = fillParticipant(world);
+    const via = isForwarded ? world.bystander : world.leaderOf(PARTICIPANT);
+    const sets = Array.from({ length: 300 }, (_, i) => [
+      ['SET', `{${A}}${i}`, 'v'.repeat(4_000)],
+      ['SET', `{${B}}${i}`, 'v'],
+      ['SET', `{${C}}${i}`, 'v'],
+    ]);
+    const replies = sendRedis(world, via, [['SET', C, 'v'], ...sets.flat()]);
+    try {
+      world.run(1_800);
+      const reads = sets.map(([set = []]) => ['EXISTS', set[1] as string]);
+      const found = askPromptly(world, world.leaderOf(PARTICIPANT), ...reads);
+      assert.deepEqual(new Set(found), new Set(['1', '0']));
+    } finally {
+      letGrow();
+    }
+    assert.deepEqual(new Set(replies()), new Set(['OK']));
+    assert.ok(!world.hasRaisedFloor, 'an aborted transaction took its locks, and kept them until recovery');
+  }
+}
+
 /** Locks `A` for good, because the primary shard loses its majority. Returns the participant's own nodes. */
 export function lockForGood(world: TransactionWorld, apart?: number[]): Machine[] {
   const { participantOnly, primaryOnly: lost } = world.separate(apart);
@@ -214,6 +239,7 @@ function moveLeader(world: TransactionWorld, to: Machine): void {
 
 export const WAIT_SCENARIOS = {
   waiterOutlastsItsBatch,
+  pipelineOutlastsItsBatch,
   othersPassMemoryWaiter,
   lockFollowsMemoryWaiter,
   lockWaitFollowsTimeout,

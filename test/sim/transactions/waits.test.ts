@@ -83,3 +83,6 @@ test('E427 another SDK client passes a write that waits for memory', async () =>
 
 test('a `prepare` whose batch has timed out during a long request does not take the lock', () =>
   scenarios.waiterOutlastsItsBatch(1));
+
+test('a `prepare` whose batch has timed out while it waited for memory holds up no key', () =>
+  scenarios.pipelineOutlastsItsBatch(1));

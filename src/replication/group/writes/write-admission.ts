@@ -932,40 +932,47 @@ export class WriteAdmission implements CommandSink {
 
   // ---- commands that pass the waiting writes -------------------------------------------------------------------
 
-  /** Moves the commands that don't have to wait from the waiting batches to `admitted`. */
+  /** Moves the commands that don't have to wait from the waiting batches to `admitted`, and rejects the withdrawn ones. */
   private withPassing(admitted: readonly WriteBatch[], stampMs: number): readonly WriteBatch[] {
     const { reservations } = this;
     const line = new WaitingLine(this.replica.machine as KeyHasher);
     for (const item of this.waiting) {
       const { batch, next, offset } = item;
       const reservation = reservations.create();
-      const passing: number[] = [];
-      const staying: number[] = [];
+      const leaving: number[] = [];
+      const notPassing: number[] = [];
       for (let i = next, end = offset; i < batch.count; i++) {
         const start = end + 4;
         end = start + readU32(batch.data, end);
         const queueId = batch.queueIds[i] as number;
-        if (line.hasQueue(queueId) || !this.mayPass(batch.data, start, end, line)) {
+        if (batch.sinks[i]?.isWithdrawn === true) {
+          this.reject(batch, i, 'DEADLINE_EXCEEDED', start, end);
+          notPassing.push(i);
+          this.wake();
+        } else if (line.hasQueue(queueId) || !this.mayPass(batch.data, start, end, line)) {
           line.add(queueId, batch.data, start, end);
-          staying.push(i);
+          notPassing.push(i);
           continue;
+        } else {
+          reservations.add(reservation, this.need);
+          reservations.noteCommand(reservation, batch.data, start, end);
+          if (isWriteOp(batch.data[start] as number)) reservations.addPassed(reservation);
         }
-        reservations.add(reservation, this.need);
-        reservations.noteCommand(reservation, batch.data, start, end);
-        if (isWriteOp(batch.data[start] as number)) reservations.addPassed(reservation);
         if (i === next) item.trial = null;
-        passing.push(i);
+        leaving.push(i);
+        this.waitingCount--;
+        this.waitingBytes -= 4 + end - start;
       }
-      if (passing.length === 0) continue;
-      const taken = pickBatch(batch, next, offset, batch.count, staying);
-      item.batch = pickBatch(batch, next, offset, batch.count, passing);
+      if (leaving.length === 0) continue;
+      const taken = pickBatch(batch, next, offset, batch.count, notPassing);
+      item.batch = pickBatch(batch, next, offset, batch.count, leaving);
       item.next = 0;
       item.offset = ENTRY_HEADER_BYTES;
-      this.waitingCount -= taken.count;
-      this.waitingBytes -= taken.data.length - ENTRY_HEADER_BYTES;
-      const ready = withReservation(this.withLimits(taken, stampMs, reservation), stampMs, reservation);
-      admitted = appended(admitted, ready);
-      if (staying.length > 0) continue;
+      if (taken.count > 0) {
+        const ready = withReservation(this.withLimits(taken, stampMs, reservation), stampMs, reservation);
+        admitted = appended(admitted, ready);
+      }
+      if (item.batch.count > 0) continue;
       // The next write may be one that doesn't have to wait.
       if (item === this.waiting[0]) this.wake();
       this.waiting = this.waiting.filter((other) => other !== item);
