@@ -2,8 +2,9 @@
 import type { VNode } from 'preact';
 import { useRef, useState } from 'preact/hooks';
 
+import { MARKER_PREFIX } from '../../src/foundation/base/index.js';
 import { ApiError, get, may, messageOf } from '../data/api.js';
-import { bytesOfBase64, printable } from '../data/bytes.js';
+import { base64Of, bytesOfBase64, bytesOfText, printable } from '../data/bytes.js';
 import { COLLECTIONS } from '../data/collections.js';
 import { duration, sentence, size, whole } from '../data/format.js';
 import {
@@ -20,19 +21,12 @@ import { viewsOf, type Views } from '../data/value-views.js';
 import { Card, Empty, Facts, NodeChip, Notice } from '../parts/basics.js';
 import { askForFile, askForTtl, askToDelete } from './key-dialogs.js';
 import { Elements } from './key-elements.js';
+import { GoneNotice, InvalidationNotices, type Gone, type Tag } from './key-notices.js';
 import { ValueView, type Save } from './key-value.js';
 
 const CHECK_MS = 2_000;
 /** If a larger string changes, it is only read again on request. */
 const RELOADED_BYTES_MAX = 256 * 1024;
-
-const CAUSES: Readonly<Record<string, string>> = {
-  deleted: 'It was deleted',
-  expired: 'It expired',
-  evicted: 'It was evicted to free memory',
-  cleared: 'Its shard was cleared',
-  no_trace: "It doesn't appear in its shard's recent changes, and older changes aren't kept",
-};
 
 interface Explanation {
   readonly slot: number;
@@ -45,18 +39,9 @@ interface Explanation {
     readonly version: number;
     readonly bytes: number;
   } | null;
-  readonly gone: {
-    readonly cause: string;
-    readonly version: number | null;
-    readonly requests: readonly {
-      node: number;
-      user: string;
-      address: string;
-      protocol: string;
-      command: string;
-      ageMs: number;
-    }[];
-  } | null;
+  readonly gone: Gone | null;
+  /** Null if they couldn't be read. */
+  readonly tags: readonly Tag[] | null;
   readonly rules: readonly { readonly pattern: string; readonly rule: string }[];
   readonly notes: readonly string[];
 }
@@ -65,6 +50,8 @@ interface Contents {
   readonly explanation: Explanation;
   /** A string key's value, or the reason why it couldn't be read. */
   readonly value: (StringValue & Views) | string | null;
+  /** The versions that the keys which track the value's tags had before `explanation` was read, if they are known. */
+  readonly tagVersions?: string;
 }
 
 interface Shown {
@@ -75,14 +62,28 @@ interface Shown {
   readonly problem?: string;
 }
 
+const explain = (encodedKey: string): Promise<Explanation> => get(pathOf('explain', encodedKey));
+
 async function readContents(encodedKey: string): Promise<Contents> {
-  const explanation = await get<Explanation>(pathOf('explain', encodedKey));
+  const explanation = await explain(encodedKey);
   if (explanation.stored?.type !== 'string') return { explanation, value: null };
   const value = await readString(encodedKey).then(
     async (read) => ({ ...read, ...(await viewsOf(read.bytes)) }),
     messageOf,
   );
   return { explanation, value };
+}
+
+/** Invalidating a tag doesn't change the keys that have it. Explaining a key counts as using it, so it isn't done on every check. */
+async function withCurrentTags(encodedKey: string, contents: Contents): Promise<Contents> {
+  const { explanation } = contents;
+  const markers = (explanation.tags ?? []).map(({ name }) => base64Of(bytesOfText(MARKER_PREFIX + name)));
+  if (markers.length === 0) return contents;
+  const tagVersions = (await readInfos(markers)).map(({ version }) => version).join();
+  if (tagVersions === contents.tagVersions) return contents;
+  const { stored, tags, notes } = await explain(encodedKey);
+  if (stored?.version !== explanation.stored?.version) return contents;
+  return { ...contents, explanation: { ...explanation, tags, notes }, tagVersions };
 }
 
 /** Reads the key, and reads it again once it has changed or `changes` has. `onGone` is called if it disappears. */
@@ -95,10 +96,8 @@ function useKey(encodedKey: string, changes: number, onGone: () => void): Shown 
     const contents = last.current?.changes === changes ? last.current.contents : null;
     if (contents !== null) {
       const isOutdated = info.version !== contents.explanation.stored?.version;
-      if (
-        !isOutdated ||
-        (info.type === 'string' && (info.bytes ?? 0) > RELOADED_BYTES_MAX && contents.value !== null)
-      )
+      if (!isOutdated) return { contents: await withCurrentTags(encodedKey, contents), info };
+      if (info.type === 'string' && (info.bytes ?? 0) > RELOADED_BYTES_MAX && contents.value !== null)
         return { contents, info, isOutdated };
     }
     return { contents: await readContents(encodedKey), info };
@@ -146,7 +145,7 @@ export function KeyDetails({
   );
   if (contents === undefined) return <Card title={title}>{failure || <Empty>Loading…</Empty>}</Card>;
   const { explanation, value } = contents;
-  const { slot, shard, leader, replicas, stored, gone, rules, notes } = explanation;
+  const { slot, shard, leader, replicas, stored, gone, tags, rules, notes } = explanation;
   const collection = COLLECTIONS[stored?.type ?? ''];
   return (
     <Card
@@ -164,18 +163,8 @@ export function KeyDetails({
     >
       {failure}
       {isOutdated && <Notice tone="warning">This key has changed since it was read. {readAgain}</Notice>}
-      {gone && (
-        <Notice tone="warning">
-          <b>This key doesn't exist.</b> {CAUSES[gone.cause] ?? 'The reason is unknown'}
-          {gone.version !== null && ` at version ${gone.version}`}.
-          {gone.requests.map(({ user, address, ageMs, command, protocol, node }, i) => (
-            <p key={i}>
-              User {user} at {address} requested the deletion {duration(ageMs)} ago ({command} over {protocol}{' '}
-              on node {node}).
-            </p>
-          ))}
-        </Notice>
-      )}
+      {gone && <GoneNotice gone={gone} />}
+      <InvalidationNotices tags={tags} />
       <Facts
         rows={{
           ...(stored && {

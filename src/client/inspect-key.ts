@@ -2,7 +2,7 @@
  * Collects everything that a client can find out about one key: its location, its contents, and why it is missing. It
  * is used by operations/explain.ts, and isn't part of the SDK's public API.
  */
-import type { GroupId, Slot } from '../foundation/base/index.js';
+import { QuorateError, type GroupId, type Slot } from '../foundation/base/index.js';
 import { MalformedMessage } from '../foundation/base/protobuf/index.js';
 import { ConnectedClient, type CacheClient } from './cache-client.js';
 import type { ClientDeps } from './client-deps.js';
@@ -81,17 +81,31 @@ export interface Removal {
   readonly hasExisted: boolean;
 }
 
+export interface InspectOptions {
+  readonly withHistory: boolean;
+  /** If false, a value in the SDK's envelope is treated as plain bytes, so its tags aren't read. */
+  readonly withEntry?: boolean;
+  /** If given, a failure to read the tags is passed to it instead of being thrown, and `entry` is null. */
+  readonly onUnknownTags?: ((error: QuorateError) => void) | undefined;
+}
+
 /** `cache` must come from `connect`, without `lazy`. Rejects with the errors of its reads and watches. */
 export async function inspectKey(
   cache: CacheClient,
   key: Uint8Array,
-  { withHistory, withEntry = true }: { readonly withHistory: boolean; readonly withEntry?: boolean },
+  { withHistory, withEntry = true, onUnknownTags }: InspectOptions,
 ): Promise<InspectedKey> {
   const deps = ConnectedClient.depsOf(cache);
   const { stored, removal } = withHistory
     ? await readWithHistory(cache, key)
     : { stored: await readStored(cache, key), removal: null };
-  const entry = stored && withEntry ? await inspectEntry(cache, deps, stored, withHistory) : null;
+  const withoutEntry = (error: unknown): null => {
+    if (onUnknownTags === undefined || !QuorateError.is(error)) throw error;
+    onUnknownTags(error);
+    return null;
+  };
+  const entry =
+    stored && withEntry ? await inspectEntry(cache, deps, stored, withHistory).catch(withoutEntry) : null;
   const { routes } = deps.dispatcher;
   const slot = routes.placements.slotOf(0, key);
   const shard = routes.shardOf(slot);

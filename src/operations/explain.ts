@@ -86,8 +86,8 @@ interface Place {
 
 export interface ExplainOptions {
   readonly key: Uint8Array;
-  /** If false, a value that was written through an SDK namespace is treated as plain bytes, so its tags aren't read. */
-  readonly withEntry?: boolean;
+  /** If given, a failure to read the value's tags is passed to it, and the value is explained as plain bytes. */
+  readonly onUnknownTags?: (error: QuorateError) => void;
   /** The cluster's nodes, if the caller knows them. */
   readonly nodes?: readonly Node[];
   /**
@@ -98,9 +98,9 @@ export interface ExplainOptions {
 }
 
 export async function explainKey(admin: AdminClient, options: ExplainOptions): Promise<Explanation> {
-  const { key, withEntry = true } = options;
+  const { key, onUnknownTags } = options;
   const { slot, shard, leader, replicas, stored, entry, removal } = await withCache(admin, (cache) =>
-    inspectKey(cache, key, { withHistory: true, withEntry }),
+    inspectKey(cache, key, { withHistory: true, onUnknownTags }),
   ).catch((error: unknown) => explainLock(admin, key, error));
   const calls = new OptionalCalls(admin, options.lacks);
   const [nodes, rules] = await Promise.all([options.nodes ?? calls.nodes(), calls.rules()]);

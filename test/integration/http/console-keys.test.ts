@@ -150,6 +150,23 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     }
   });
 
+  it("notices that a shown value's tag is invalidated, and says by whom", async () => {
+    const cache = await connectSdk({ endpoints: [node.grpc] });
+    try {
+      await cache.namespace('pages').set('home', 'old', { tags: ['sale', 'news'] });
+      await open('pages:home');
+      expect(await page.getByText(/invalidated/).count()).toBe(0);
+      await cache.invalidateTag('news', { soft: true });
+      await see('This value was invalidated (soft) by the tag news.');
+      await cache.invalidateTag('sale');
+      await see('This value was invalidated (hard) by the tag sale.');
+      await see(/User default at \S+ requested the deletion/);
+      expect(await page.getByText(/invalidated \(soft\)/).count()).toBe(0);
+    } finally {
+      await cache.close();
+    }
+  });
+
   it("overwrites another client's write only on request, and isn't stopped by a renewed TTL", async () => {
     await redis.set('shared', 'one');
     await redis.hset('fields', 'a', 'one');

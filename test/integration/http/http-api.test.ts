@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 
 import { NODE_ONLY_CALLS } from '../../../src/server/admin/call-filters.js';
 import { BACKUP_METHODS, CONTROL_CALLS, type ControlMethod } from '../../../src/foundation/ports/index.js';
+import { connect } from '../../../src/roots/sdk.js';
 import { OpenApiClient, type Reply, type ServerEvent } from '../../support/clients/openapi-client.js';
 import {
   createNodes,
@@ -309,6 +310,9 @@ describe('access', () => {
   });
 
   it('G1 enforces user permissions and quotas, and is audited', async () => {
+    const cache = await connect({ endpoints: [nodes[0]?.grpc ?? ''] });
+    await cache.namespace('cart').set('tagged', 'x', { tags: ['sale'] });
+    await cache.invalidateTag('sale').finally(() => cache.close());
     await api.call('usersAddUser', { body: { name: 'root', rules: ['on', '>secret', 'role=admin'] } });
     await api.call('usersAddUser', { body: { name: 'shop', rules: ['on', '+get', '+set', '~cart:*'] } });
     const { body: made } = await api.call('usersCreateToken', {
@@ -323,6 +327,16 @@ describe('access', () => {
     await replies(() => api.call('getKey', { key: 'n' }), 401);
 
     expect((await shop.call('putKey', { key: 'cart:1', body: 'x' })).status).toBe(200);
+    const tagged = { key: 'cart:tagged' };
+    expect((await root.call('explainKey', tagged)).body).toMatchObject({
+      tags: [{ name: 'sale', state: 'hard', gone: { cause: 'deleted' } }],
+    });
+    // This user may read the value, but not the key that tracks its tag.
+    expect((await shop.call('explainKey', tagged)).body).toMatchObject({
+      stored: { type: 'string' },
+      tags: null,
+      notes: expect.arrayContaining([expect.stringContaining('may have been invalidated')]) as unknown,
+    });
     const forbidden = {
       getKey: { key: 'n' },
       explainKey: { key: 'n' },

@@ -1,6 +1,6 @@
 /** The route that explains where a key is stored, or why it is missing (operations/explain.ts). */
 import { ACTIONS, type Action } from '../../../access/index.js';
-import type { Explanation } from '../../../../operations/explain.js';
+import type { Explanation, Gone } from '../../../../operations/explain.js';
 import { describeRule } from '../../../../foundation/settings/rules/index.js';
 import { jsonResponse } from '../responses.js';
 import { integer, list, object, oneOf, text, type Route } from '../route.js';
@@ -54,6 +54,17 @@ export const explainRoute = (): Route => ({
           ttlMs: integer('The remaining TTL.').nullable(),
         }).nullable(),
         gone: goneSchema().nullable(),
+        tags: list(
+          "The tags that the SDK stored the value with. If they can't be read, this is null, and `notes` says why.",
+          object({
+            name: text('The tag.'),
+            state: oneOf(
+              'After a `hard` invalidation, the SDK treats the value as missing. After a `soft` one, `getOrLoad` returns it while it loads a new value. For `hard`, `gone` says what happened to the key that tracks the tag.',
+              ['valid', 'soft', 'hard'],
+            ),
+            gone: goneSchema().nullable(),
+          }),
+        ).nullable(),
         rules: list(
           'The rules whose prefixes match the key.',
           object({ pattern: text('The prefix.'), rule: text('What the rule does.') }),
@@ -68,40 +79,56 @@ export const explainRoute = (): Route => ({
     const lacking = (action: Action): string | null =>
       session.login.principal.permissions.allows(action) ? null : action.name;
     const lacks = { rules: lacking(ACTIONS.readSettings), trace: lacking(ACTIONS.traceKey) };
+    let tagsNote: string | null = null;
+    const onUnknownTags = ({ message }: Error): void => {
+      tagsNote = `couldn't read the value's tags, so it may have been invalidated: ${message}`;
+    };
     const explanation = await runOperation(call, deps.limits.requestTimeoutMs, (admin) =>
-      explainKey(admin, { key, withEntry: false, nodes: deps.members(), lacks }),
+      explainKey(admin, { key, onUnknownTags, nodes: deps.members(), lacks }),
     );
-    return jsonResponse(responseOf(explanation));
+    return jsonResponse(responseOf(explanation, tagsNote));
   },
 });
 
-function responseOf({
-  slot,
-  shard,
-  leader,
-  replicas,
-  type,
-  elements,
-  version,
-  bytes,
-  ttlMs,
-  gone,
-  rules,
-  notes,
-}: Explanation): object {
+function responseOf(
+  {
+    slot,
+    shard,
+    leader,
+    replicas,
+    type,
+    elements,
+    version,
+    bytes,
+    ttlMs,
+    entry,
+    gone,
+    rules,
+    notes,
+  }: Explanation,
+  tagsNote: string | null,
+): object {
   return {
     slot,
     shard,
     leader: leader?.node ?? 0,
     replicas: replicas.flatMap(({ node }) => node ?? []),
     stored: version === null ? null : { type, elements, version, bytes, ttlMs },
-    gone: gone && {
-      cause: gone.cause === 'never_seen' ? 'no_trace' : gone.cause,
-      version: gone.version,
-      ageMs: gone.ageMs,
-      requests: (gone.requests ?? []).map((request) => ({ ...request, ageMs: Math.round(request.ageMs) })),
-    },
+    gone: gone && goneOf(gone),
+    tags:
+      tagsNote === null
+        ? (entry?.tags ?? []).map((tag) => ({ ...tag, gone: tag.gone && goneOf(tag.gone) }))
+        : null,
     rules: (rules ?? []).map((rule) => ({ pattern: rule.pattern, rule: describeRule(rule) })),
-    notes,
+    notes: tagsNote === null ? notes : [tagsNote, ...notes],
+  };
+}
+
+function goneOf({ cause, version, ageMs, requests }: Gone): object {
+  return {
+    cause: cause === 'never_seen' ? 'no_trace' : cause,
+    version,
+    ageMs,
+    requests: (requests ?? []).map((request) => ({ ...request, ageMs: Math.round(request.ageMs) })),
   };
 }
