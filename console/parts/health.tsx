@@ -26,7 +26,7 @@ const STATES: Readonly<Record<Health['state'], readonly [Tone, label: string]>> 
 /** The pages that help with a finding. The first pattern that matches its kind counts. */
 const PLACES: readonly (readonly [kinds: RegExp, label: string, permission: string, link: string])[] = [
   [
-    /^memory_full$/,
+    /^(memory|leases|results)_full$/,
     'Change memory.max or eviction',
     'config|get',
     linkTo('settings', { filter: 'memory.max|eviction' }),
