@@ -43,11 +43,6 @@ export const GROUPS = {
       steps: [SETUP, tsx('scripts/coverage/main.ts')],
       hasHelp: true,
     },
-    'edge-cases': {
-      about: 'run the tests of each numbered edge case',
-      steps: [tsx('test/edge-cases/main.ts')],
-      hasHelp: true,
-    },
   },
   docs: {
     '': {

@@ -106,18 +106,11 @@ const RULES: Readonly<Record<string, Rule>> = {
   },
   shape: {
     check: checkShape,
-    about: 'files have a header, one subject, a specific name, standard terms, and no leftovers',
+    about: 'files have a header, one subject, a specific name, and no leftovers',
     breaking: {
       'no-header': ['has no header comment'],
       leftovers: ['TODO'],
-      'wrong-words': [
-        'name the file',
-        'masterRegion has "master"',
-        'slave_node',
-        'readManner',
-        'says "heir"',
-        'has "desk"',
-      ],
+      'catch-all-name': ['name the file'],
       'default-export': ['enum Colour', 'namespace Inner', 'default export'],
       'too-long': ['1201 lines'],
     },

@@ -1,11 +1,13 @@
 /**
  * `npm run sim -- mutants` breaks one rule at a time in the source, and requires a simulator checker to detect it. The
  * seed that last caught a mutant is tried first (recorded-seeds.ts). The unmodified source must then pass every seed that
- * caught a mutant. Exits with 1 if a mutant survives or the unmodified source fails, and with 2 for invalid options.
+ * caught a mutant. Exits with 1 if a mutant is outdated or survives, or the unmodified source fails, and with 2 for invalid options.
  */
+import { readFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { hunt, type HuntResult } from './hunt.js';
 import { MUTANTS } from './list.js';
+import { findMismatches } from './mismatches.js';
 import { editsOf, type ArenaOptions, type Mutant } from './mutant.js';
 import { MutantBuilder } from './mutant-builder.js';
 import { readRecordedSeeds, recordSeeds, SEEDS_FILE, seedsToTry } from './recorded-seeds.js';
@@ -27,6 +29,7 @@ It starts with the mutant's seed in ${SEEDS_FILE}.
   --seeds N       seeds to play for each (default ${SEEDS_MAX})
   --seconds N     CPU time for each (default ${SECONDS_MAX})
   --children N    mutants at a time (default ${CHILDREN})
+  --check         only check that the mutants still match the source
   --list          names and rules, and no runs
   --json          the report as JSON
   --help`;
@@ -37,6 +40,7 @@ interface Options {
   readonly seconds: number;
   readonly children: number;
   readonly record: boolean;
+  readonly check: boolean;
   readonly list: boolean;
   readonly json: boolean;
   readonly help: boolean;
@@ -65,6 +69,10 @@ async function main(): Promise<number> {
     }
     return 0;
   }
+  const mismatches = findMismatches(options.mutants, (file) => readFileSync(file, 'utf8'));
+  for (const mismatch of mismatches) console.error(mismatch);
+  if (mismatches.length > 0) return 1;
+  if (options.check) return 0;
   const beginMs = performance.now();
   const rows = await huntAll(options);
   const control = await playUnbroken(rows, options);
@@ -206,6 +214,7 @@ function parseOptions(): Options {
       seconds: { type: 'string' },
       children: { type: 'string' },
       record: { type: 'boolean' },
+      check: { type: 'boolean' },
       list: { type: 'boolean' },
       json: { type: 'boolean' },
       help: { type: 'boolean' },
@@ -225,6 +234,7 @@ function parseOptions(): Options {
     seconds: whole('--seconds', values.seconds, SECONDS_MAX),
     children: whole('--children', values.children, CHILDREN),
     record: values.record ?? false,
+    check: values.check ?? false,
     list: values.list ?? false,
     json: values.json ?? false,
     help: values.help ?? false,

@@ -1,24 +1,16 @@
-/** The mutant list matches the current source, and only a checker's report counts as a catch. */
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+/** The runner notices outdated mutants, and only a checker's report counts as a catch. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { InvariantError } from '../../../src/foundation/base/index.js';
 import { MUTANTS } from '../../sim/mutants/list.js';
-import { editsOf, plant } from '../../sim/mutants/mutant.js';
+import { findMismatches } from '../../sim/mutants/mismatches.js';
+import { plant, type Mutant } from '../../sim/mutants/mutant.js';
 import { readRecordedSeeds, recordSeeds, seedsToTry } from '../../sim/mutants/recorded-seeds.js';
 import { checkNodeRun, checkThrown } from '../../sim/mutants/verdict.js';
 import { RaftViolation } from '../../support/raft/violation.js';
 import { unknownNames } from '../../support/unknown-names.js';
-
-const ROOT = new URL('../../../', import.meta.url);
-const sources = new Map<string, string>();
-
-function sourceOf(file: string): string {
-  const known = sources.get(file) ?? readFileSync(new URL(file, ROOT), 'utf8');
-  sources.set(file, known);
-  return known;
-}
 
 describe('the list', () => {
   it('has at least 24 mutants, each with a unique name', () => {
@@ -27,22 +19,23 @@ describe('the list', () => {
     expect(new Set(names).size).toBe(names.length);
   });
 
-  for (const mutant of MUTANTS) {
-    it(`${mutant.name} matches the source exactly once, and changes it`, () => {
-      const changed = new Map<string, string>();
-      for (const edit of editsOf(mutant)) {
-        expect(edit.file).toMatch(/^src\/.*\.ts$/);
-        const before = changed.get(edit.file) ?? sourceOf(edit.file);
-        const after = plant(before, edit);
-        expect(after).not.toBe(before);
-        changed.set(edit.file, after);
-      }
-      for (const file of changed.keys()) {
-        const added = editsOf(mutant).flatMap((edit) => (edit.file === file ? edit.replace : []));
-        expect(unknownNames(sourceOf(file), added.join('\n'))).toEqual([]);
-      }
+  it('is compared with the source by the runner, which names each mutant that no longer fits', () => {
+    const mutantOf = (name: string, find: string, replace: string): Mutant => ({
+      ...(MUTANTS[0] as Mutant),
+      ...{ name, file: 'src/a.ts', find, replace, without: [] },
     });
-  }
+    const mutants = [
+      mutantOf('fits', 'x < y', 'x <= y'),
+      mutantOf('reworded', 'x > y', 'x >= y'),
+      mutantOf('idle', 'x < y', 'x < y'),
+      mutantOf('renamed', 'stop()', 'halt()'),
+    ];
+    expect(findMismatches(mutants, () => 'if (x < y) stop();')).toEqual([
+      'reworded: src/a.ts: the place to edit is gone: x > y',
+      'idle: src/a.ts: the edit changes nothing',
+      'renamed: src/a.ts has no halt',
+    ]);
+  });
 });
 
 describe('the recorded seeds', () => {

@@ -1,0 +1,2 @@
+/** Breaks the rule: a drawer for everything. */
+export const anything = 1;

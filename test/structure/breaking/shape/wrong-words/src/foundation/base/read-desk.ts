@@ -1,2 +1,0 @@
-/** Breaks the rule by its name. */
-export const queue = 1;
