@@ -22,8 +22,9 @@ const IMPORTS = {
   'replication/raft': ['base'],
   'replication/codec': ['foundation', 'raft'],
   'replication/storage': ['foundation', 'replication'],
-  'replication/group': ['foundation', 'shard', 'replication'],
-  'replication/host': ['foundation', 'shard', 'replication'],
+  'replication/group': ['foundation', 'protocol', 'replication'],
+  'replication/shard-replica': ['foundation', 'shard', 'replication'],
+  'replication/host': ['foundation', 'protocol', 'replication'],
 
   'cluster/meta': ['base', 'ports'],
   'cluster/bus': ['foundation', 'shard', 'replication'],

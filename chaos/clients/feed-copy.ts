@@ -4,7 +4,7 @@
  * duplicate, or a change to an item that doesn't exist.
  */
 import { ByteReader, hasKey, readOwnership, type Ownership } from '../../src/foundation/base/index.js';
-import type { FeedReply } from '../../src/replication/group/index.js';
+import type { FeedReply } from '../../src/replication/shard-replica/index.js';
 import {
   EventKind,
   FEED_START,

@@ -4,7 +4,7 @@
  */
 import type net from 'node:net';
 
-import type { FeedReply } from '../../src/replication/group/index.js';
+import type { FeedReply } from '../../src/replication/shard-replica/index.js';
 import type { FeedPosition } from '../../src/shard/kv/index.js';
 
 export type FeedRequest =

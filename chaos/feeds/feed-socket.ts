@@ -9,7 +9,7 @@ import net from 'node:net';
 import { ByteWriter } from '../../src/foundation/base/index.js';
 import { EventKind, FeedEvents } from '../../src/shard/kv/index.js';
 import { Item } from '../../src/shard/store/index.js';
-import type { FeedReader } from '../../src/replication/group/index.js';
+import type { FeedReader } from '../../src/replication/shard-replica/index.js';
 import type { Node } from '../../src/server/node/index.js';
 import { feedSocketPath, onLine, type FeedRequest, type FeedResponse, type FeedItem } from './feed-calls.js';
 

@@ -33,6 +33,7 @@ const RULES: Readonly<Record<string, Rule>> = {
     breaking: {
       'later-module': ['imports-of-replication/raft', 'imports-of-replication/group'],
       'store-sees-lua': ['imports-of-shard/store'],
+      'driver-sees-kv': ['imports-of-replication/group', 'imports-of-replication/host'],
       'shard-parts-mixed': ['imports-of-shard/lua', 'imports-of-shard/protocol', 'imports-of-proxy'],
       circle: ['no-circle'],
       'type-of-later-module': ['imports-of-foundation/base'],

@@ -52,7 +52,7 @@ const STAGE_OF_FILE: readonly (readonly [RegExp, Stage])[] = [
   ],
   [/@grpc|\/src\/(server\/api\/(resp|grpc)|adapters\/grpc|foundation\/cache-codec)\//, 'parse'],
   [/\/src\/(server\/api|foundation\/topology|replication\/codec\/peer\/forward)/, 'route'],
-  [/\/src\/replication\/group\/(writes|reads\/read-(queue|index))/, 'batch'],
+  [/\/src\/replication\/(shard-replica|group\/(writes|reads\/read-(queue|index)))/, 'batch'],
   [
     /\/src\/(replication\/group\/(entry-applier|reads)|(shard\/kv|shard\/store|shard\/lua|shard\/compute|shard\/protocol\/resp)\/)/,
     'apply',

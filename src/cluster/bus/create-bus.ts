@@ -1,6 +1,6 @@
 /** Creates a node's cluster bus, and the components that send and receive messages and key changes over it. */
 import type { MonoMs, NodeId } from '../../foundation/base/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Clock } from '../../foundation/ports/index.js';
 import type { ClusterDirectory } from '../../foundation/topology/index.js';
 import { ClusterBus, Interests, type ClusterBusDeps } from './cluster-bus.js';
@@ -18,7 +18,7 @@ import { SubscriberChecks } from './subscriber-checks.js';
 const SILENT_LEADER_MS = 2_000;
 
 export interface BusDeps extends ClusterBusDeps {
-  readonly replicas: () => Iterable<Replica>;
+  readonly replicas: () => Iterable<ShardReplica>;
   readonly clock: Clock;
   readonly directory: ClusterDirectory;
   readonly liveness: { isAlive(node: NodeId, withinMs: number): boolean; heardAtMs(node: NodeId): MonoMs };

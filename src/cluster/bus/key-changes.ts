@@ -11,7 +11,7 @@ import {
   type NodeId,
   type Term,
 } from '../../foundation/base/index.js';
-import type { FeedReader, Replica } from '../../replication/group/index.js';
+import type { FeedReader, ShardReplica } from '../../replication/shard-replica/index.js';
 import {
   EventKind,
   FeedEvents,
@@ -265,7 +265,7 @@ export interface KeyChangeStreamsDeps {
   readonly timers: Timers;
   /** Receives the changes locally if this node is interested in them too. */
   readonly changes: Pick<KeyChanges, 'take' | 'catchUp' | 'rewind'>;
-  readonly replicas: () => Iterable<Pick<Replica, 'group' | 'serves' | 'feed'>>;
+  readonly replicas: () => Iterable<Pick<ShardReplica, 'group' | 'serves' | 'feed'>>;
 }
 
 interface Stream {
@@ -362,7 +362,7 @@ export class KeyChangeStreams implements BusListener {
     for (const stream of this.streams.values()) this.close(stream);
   }
 
-  private open(replica: Pick<Replica, 'group' | 'feed'>): boolean {
+  private open(replica: Pick<ShardReplica, 'group' | 'feed'>): boolean {
     const { group } = replica;
     const reader = replica.feed.open(() => this.onMore(group));
     if (reader === null) return false;

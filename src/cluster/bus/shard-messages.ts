@@ -25,7 +25,7 @@ import {
   type NodeId,
   type Term,
 } from '../../foundation/base/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import { MESSAGE_BATCH_BYTES, readReceipts } from '../../shard/protocol/index.js';
 import { SCRIPT_MESSAGES_BYTES_MAX } from '../../shard/kv/index.js';
 import type { Clock, Timers } from '../../foundation/ports/index.js';
@@ -48,9 +48,9 @@ const LEADER_SYNC_MS_MAX = 30_000;
 const DELIVERIES_MAX = 16_384;
 const NO_MESSAGES = new Uint8Array(0);
 
-export interface PublishingReplica extends Pick<Replica, 'group' | 'appliedIndex'> {
-  readonly raft: Pick<Replica['raft'], 'role' | 'term' | 'termAt'>;
-  readonly machine: Pick<Replica['machine'], 'publishedBatches'>;
+export interface PublishingReplica extends Pick<ShardReplica, 'group' | 'appliedIndex'> {
+  readonly raft: Pick<ShardReplica['raft'], 'role' | 'term' | 'termAt'>;
+  readonly kv: Pick<ShardReplica['kv'], 'publishedBatches'>;
 }
 
 export interface ShardMessagesDeps {
@@ -156,7 +156,7 @@ export class ShardMessages implements BusListener {
   }
 
   /** A new leader doesn't know what the previous one has sent, so it begins with the messages that it has kept. */
-  onRole(replica: PublishingReplica): void {
+  onShardRole(replica: PublishingReplica): void {
     const { raft } = replica;
     if (raft.role !== 'leader' || this.repeatedIn.get(replica) === raft.term) return;
     this.repeatedIn.set(replica, raft.term);
@@ -200,8 +200,8 @@ export class ShardMessages implements BusListener {
       (node) => node === changed || added.includes(node),
     );
     for (const replica of this.deps.replicas()) {
-      const newest = replica.machine.publishedBatches;
-      if (replica.raft.role !== 'leader' || newest === undefined) continue;
+      const newest = replica.kv.publishedBatches;
+      if (replica.raft.role !== 'leader') continue;
       if (added.length > 0) this.repeat(replica, added);
       if (this.announcedIn.get(replica) !== replica.raft.term) this.announceShard(replica, newest);
       else if (uninformed.length > 0) this.send(replica, newest, NO_MESSAGES, uninformed);
@@ -214,7 +214,7 @@ export class ShardMessages implements BusListener {
    */
   private announceShard(replica: PublishingReplica, newest: number): void {
     const { raft, appliedIndex } = replica;
-    this.onRole(replica);
+    this.onShardRole(replica);
     if (this.announcedIn.get(replica) === raft.term || raft.termAt(appliedIndex) !== raft.term) return;
     this.announcedIn.set(replica, raft.term);
     this.send(replica, newest, NO_MESSAGES);

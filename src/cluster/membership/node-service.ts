@@ -3,6 +3,7 @@
  */
 import type { MonoMs } from '../../foundation/base/index.js';
 import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { RoleChange } from '../../replication/raft/index.js';
 
@@ -11,6 +12,8 @@ export interface NodeService {
   onMap?(state: MetaState, nowMs: MonoMs): void;
   /** A local replica gained or lost leadership, or learned of a new leader. */
   onRole?(replica: Replica, change: RoleChange): void;
+  /** Like `onRole`, but not for the meta group. */
+  onShardRole?(replica: ShardReplica): void;
   /** A new configuration took effect on a local replica. */
   onConfiguration?(replica: Replica): void;
   /** Called a few times a second, for work that can wait. */

@@ -30,6 +30,9 @@ const MALFORMED = 6;
 const REJECTED = 7;
 
 export class MetaMachine implements StateMachine {
+  /** An entry is always applied in one step. */
+  readonly isApplying = false;
+  readonly isPaused = false;
   private current: MetaState = EMPTY_META;
   private eventList = new EventList();
   private stampMs = 0;
@@ -63,6 +66,8 @@ export class MetaMachine implements StateMachine {
     }
     if (this.current !== before) this.onChange(this.current);
   }
+
+  continueApply(): void {}
 
   /** Runs one command. If it is malformed, every replica leaves its state unchanged. */
   private run(command: Uint8Array): void {

@@ -141,8 +141,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
       host,
       // While keys are copied between shards (a slot migration), those shards have no preferred leader, because a
       // leader change would restart the copy.
-      preferredLeader: (group) =>
-        host.replica(group)?.machine.memory?.ownership.next ? 0 : view.preferredLeader(group),
+      preferredLeader: (group) => (host.shard(group)?.kv.ownership.next ? 0 : view.preferredLeader(group)),
       onPause: deps.onPause,
       isPaused: () => deps.shutdown().isInProgress,
     }),
@@ -181,7 +180,7 @@ export function createReplicas(context: MemberContext, deps: ReplicasDeps) {
           residentBytesBound(settings.storage, memory.ownLimits.bytesMax, processes, withScripts),
         scriptBytes: () => {
           let sum = scripts.compiled.bytes;
-          for (const { machine } of host.all()) sum += machine.requestMemoryBytes ?? 0;
+          for (const { machine } of host.all()) sum += machine.requestMemoryBytes;
           return sum;
         },
         onPressure: (pressure) => host.setMemoryPressure(host.nodeId, pressure),

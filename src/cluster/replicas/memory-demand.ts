@@ -5,7 +5,7 @@
 import type { MonoMs } from '../../foundation/base/index.js';
 import type { MemoryRow } from '../../replication/codec/index.js';
 import { STEP_RATIO } from '../coordinator/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Kv } from '../../shard/kv/index.js';
 
 /** The intake is about what was added in this time. Older additions fade. */
@@ -47,7 +47,12 @@ export class MemoryDemand {
   private readonly evictedBytes = new RecentGrowth();
   private readonly evictedItems = new RecentGrowth();
 
-  measureFlow(memory: Kv, evicted: Replica['evictedMemory'], isMigratingSlots: boolean, nowMs: MonoMs): void {
+  measureFlow(
+    memory: Kv,
+    evicted: ShardReplica['evictedMemory'],
+    isMigratingSlots: boolean,
+    nowMs: MonoMs,
+  ): void {
     const fading = Math.exp((this.measuredAtMs - nowMs) / INTAKE_MS);
     this.measuredAtMs = nowMs;
     // A slot migration's keys have their own memory. As intake, they would make other shards evict after it has ended.

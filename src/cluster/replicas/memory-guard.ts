@@ -1,7 +1,7 @@
 /**
  * Compares the server's resident memory with its container's limit, and sets the node's memory pressure
  * (docs/decisions/0165-memory-limit.md). The leaders of the node's shards then stop those shards from growing
- * (replication/group/writes/memory-ceiling.ts).
+ * (replication/shard-replica/memory/memory-ceiling.ts).
  */
 import { MemoryPressure, type MetricsRegistry, type MonoMs } from '../../foundation/base/index.js';
 import type { CancelTimer, Clock, Logger, ProcessMemory, Timers } from '../../foundation/ports/index.js';

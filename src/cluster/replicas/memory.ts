@@ -35,7 +35,8 @@ import {
   type MemoryAllocatorDeps,
   type NodeLimits,
 } from '../coordinator/index.js';
-import { NO_REPLY, type Replica, type Machine, type PossibleBudget } from '../../replication/group/index.js';
+import { NO_REPLY, type Replica } from '../../replication/group/index.js';
+import type { ShardReplica, PossibleBudget } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import { encodeSetBudget, SCRIPT_OVERDRAFT_BYTES, type Kv, type LeaseAmount } from '../../shard/kv/index.js';
 import { chargeLimit, itemsLimit, SHARED_ARENAS, type EvictionPolicy } from '../../shard/store/index.js';
@@ -108,12 +109,12 @@ export class Memory {
   private reportedTo: NodeId = 0;
   private limitsSentAtMs: MonoMs = -REPORT_MS;
   private reported = new Map<GroupId, MemoryRow>();
-  private readonly demands = new WeakMap<Replica, MemoryDemand>();
+  private readonly demands = new WeakMap<ShardReplica, MemoryDemand>();
   /** When each shard last kept its keys for a restore or a copy. */
-  private readonly postponedAtMs = new WeakMap<Replica, MonoMs>();
-  private readonly lackOfMemoryCounts = new WeakMap<Replica, number>();
+  private readonly postponedAtMs = new WeakMap<ShardReplica, MonoMs>();
+  private readonly lackOfMemoryCounts = new WeakMap<ShardReplica, number>();
   /** The replicas that were serving leaders at the last poll. */
-  private readonly leaders = new WeakSet<Replica>();
+  private readonly leaders = new WeakSet<ShardReplica>();
   private polledAtMs: MonoMs = 0;
   private isMigratingSlots = false;
   private isCache = false;
@@ -150,10 +151,7 @@ export class Memory {
       'Key table memory on this node other than keys and values: index, headers, garbage and access statistics',
       () => {
         let sum = 0;
-        for (const { machine } of host.all()) {
-          const { memory } = machine;
-          if (memory !== undefined) sum += memory.memoryBytes - memory.bytes;
-        }
+        for (const { kv } of host.shards()) sum += kv.memoryBytes - kv.bytes;
         return sum;
       },
     );
@@ -162,7 +160,7 @@ export class Memory {
       'Overwritten or deleted data on this node that is kept in memory until the checkpoint in progress has read it',
       () => {
         let sum = 0;
-        for (const { machine } of host.all()) sum += machine.memory?.pinnedBytes ?? 0;
+        for (const { kv } of host.shards()) sum += kv.pinnedBytes;
         return sum;
       },
     );
@@ -180,11 +178,10 @@ export class Memory {
       },
     );
     metrics.gauge('cache_budget_bytes', 'Memory budget of each shard on this node (0 means no limit)', () =>
-      [...host.all()].flatMap(({ group, machine }) =>
-        machine.memory === undefined
-          ? []
-          : [{ labels: { shard: String(group) }, value: machine.memory.budget.bytesMax }],
-      ),
+      [...host.shards()].map(({ group, kv }) => ({
+        labels: { shard: String(group) },
+        value: kv.budget.bytesMax,
+      })),
     );
   }
 
@@ -215,8 +212,7 @@ export class Memory {
 
   /** What each of this node's shards holds. */
   get replicaMemory(): ReplicaMemory[] {
-    return [...this.deps.host.all()].flatMap((replica) => {
-      if (replica.machine.memory === undefined) return [];
+    return [...this.deps.host.shards()].flatMap((replica) => {
       const { group, charge, items, evictableBytes } = this.rowOf(replica, this.polledAtMs);
       return { group, charge, items, evictableBytes };
     });
@@ -233,8 +229,8 @@ export class Memory {
   }
 
   /** Sets a state machine's eviction policy. */
-  configure(machine: Replica['machine']): void {
-    machine.memory?.setEviction(this.settings.evictionPolicy, this.deps.seed);
+  configure(kv: Kv): void {
+    kv.setEviction(this.settings.evictionPolicy, this.deps.seed);
   }
 
   onMap(state: MetaState): void {
@@ -244,7 +240,7 @@ export class Memory {
       this.onLimitChange();
     if (this.settings.evictionPolicy !== evictionPolicy) {
       this.deps.logger.info('eviction policy changed', { policy: this.settings.evictionPolicy });
-      for (const replica of this.deps.host.all()) this.configure(replica.machine);
+      for (const replica of this.deps.host.shards()) this.configure(replica.kv);
     }
     if (this.shares !== state.shares) {
       this.shares = state.shares;
@@ -271,7 +267,7 @@ export class Memory {
       this.isCache && evenShare.bytesMax + evenShare.itemsMax > 0
         ? { bytes: partOf(evenShare.bytesMax), items: partOf(evenShare.itemsMax) }
         : null;
-    for (const replica of host.all()) this.setLimits(replica);
+    for (const replica of host.shards()) this.setLimits(replica);
   }
 
   /** If a new limit were divided by older reports, a shard that has just grown would evict keys that fit. */
@@ -285,15 +281,15 @@ export class Memory {
       if (this.restoreExcess === null) return;
       this.onLimitChange();
       // The shards that were filled last would seem to keep growing, and the others would evict keys for them.
-      for (const replica of this.deps.host.all()) this.demands.delete(replica);
+      for (const replica of this.deps.host.shards()) this.demands.delete(replica);
       this.restoreExcess = null;
       return;
     }
     this.restoreSettlesUntilMs = this.polledAtMs + 2 * PRESSURE_MS;
     let [charge, evictable] = [0, 0];
-    for (const { machine } of this.deps.host.all()) {
-      charge += machine.memory?.charge ?? 0;
-      evictable += machine.memory?.evictableBytes() ?? 0;
+    for (const { kv } of this.deps.host.shards()) {
+      charge += kv.charge;
+      evictable += kv.evictableBytes();
     }
     this.restoreExcess =
       evictable > PROTECTED_EXCESS_RATIO * charge
@@ -310,11 +306,11 @@ export class Memory {
     };
   }
 
-  private setLimits(replica: Replica): void {
+  private setLimits(replica: ShardReplica): void {
     replica.setPossibleBudget(() => this.possibleBudget());
     replica.setLeaseLimit(this.leaseLimit);
-    const { memory } = replica.machine;
-    if (memory !== undefined) memory.keepsKeys = () => this.keepsKeys(replica.group, memory);
+    const { kv } = replica;
+    kv.keepsKeys = () => this.keepsKeys(replica.group, kv);
   }
 
   /** A restore evicts nothing. Its last writes may have overtaken a shard's share, which then gets time to catch up. */
@@ -330,9 +326,8 @@ export class Memory {
     const { ownLimits, shardCount } = this;
     const { bytesMax, itemsMax } = largestShareOf(ownLimits, shardCount);
     let bytes = chargeBytesMax(ownLimits) || Infinity;
-    for (const { machine } of this.deps.host.all()) {
-      if (machine.memory === undefined) continue;
-      bytes -= machine.memory.charge - partsOfCharge(machine, this.settings.evictionPolicy).evictableBytes;
+    for (const { kv } of this.deps.host.shards()) {
+      bytes -= kv.charge - partsOfCharge(kv, this.settings.evictionPolicy).evictableBytes;
     }
     return {
       bytesMax,
@@ -342,11 +337,13 @@ export class Memory {
     };
   }
 
-  onRole(replica: Replica): void {
+  onRole({ group }: Replica): void {
+    if (group === META_GROUP) this.reportedAtMs = -REPORT_MS;
+  }
+
+  onShardRole(replica: ShardReplica): void {
     this.setLimits(replica);
-    if (replica.group === META_GROUP) this.reportedAtMs = -REPORT_MS;
-    else if (replica.raft.role === 'leader' && this.shareOf.has(replica.group))
-      this.pending.set(replica.group, 0);
+    if (replica.raft.role === 'leader' && this.shareOf.has(replica.group)) this.pending.set(replica.group, 0);
   }
 
   poll(nowMs: MonoMs): void {
@@ -355,7 +352,7 @@ export class Memory {
     const isUrgent = nowMs < this.migratesSlotsUntilMs;
     if (isUrgent) {
       this.allocator.hurryUntil(this.migratesSlotsUntilMs);
-      for (const replica of this.deps.host.all()) replica.expectBudgetUntil(nowMs + PRESSURE_MS);
+      for (const replica of this.deps.host.shards()) replica.expectBudgetUntil(nowMs + PRESSURE_MS);
     }
     this.updateRestoreExcess();
     this.measureDemands(nowMs);
@@ -375,32 +372,31 @@ export class Memory {
 
   // ---- shards led by this node ------------------------------------------------------------------------------------
 
-  private demandOf(replica: Replica): MemoryDemand {
+  private demandOf(replica: ShardReplica): MemoryDemand {
     const demand = this.demands.get(replica) ?? new MemoryDemand();
     this.demands.set(replica, demand);
     return demand;
   }
 
   private measureDemands(nowMs: MonoMs): void {
-    for (const replica of this.deps.host.all()) {
-      const { memory } = replica.machine;
-      if (memory === undefined) continue;
+    for (const replica of this.deps.host.shards()) {
+      const { kv } = replica;
       const demand = this.demandOf(replica);
-      demand.measureFlow(memory, replica.evictedMemory, this.isMigratingSlots, nowMs);
-      if (nowMs - demand.valuedAtMs > REPORT_MS) demand.measureValues(memory, nowMs);
+      demand.measureFlow(kv, replica.evictedMemory, this.isMigratingSlots, nowMs);
+      if (nowMs - demand.valuedAtMs > REPORT_MS) demand.measureValues(kv, nowMs);
     }
   }
 
   /** The two replicas that would evict the least valuable keys for another shard, so that one is always another. */
-  private cheapestReplicas(): Replica[] {
+  private cheapestReplicas(): ShardReplica[] {
     const { ownLimits } = this;
     if (ownLimits.bytesMax === 0 && ownLimits.itemsMax === 0) return [];
-    const shards = [...this.deps.host.all()].filter(({ machine }) => machine.memory !== undefined);
-    const valueOf = (replica: Replica): number =>
+    const shards = [...this.deps.host.shards()];
+    const valueOf = (replica: ShardReplica): number =>
       Math.min(Number.MAX_VALUE, this.demandOf(replica).offerValue);
-    const cheapest: Replica[] = [];
+    const cheapest: ShardReplica[] = [];
     for (const replica of shards.sort((a, b) => valueOf(a) - valueOf(b))) {
-      if (replica.machine.memory?.evictor === null) continue;
+      if (replica.kv.evictor === null) continue;
       if (!canYieldMemory(ownLimits, shards.length, this.rowOf(replica, this.polledAtMs))) continue;
       if (cheapest.push(replica) === 2) break;
     }
@@ -410,12 +406,11 @@ export class Memory {
   /** Tells each shard whether its budget could grow into memory that the node's other shards don't use, or can free. */
   private findSpareMemory(nowMs: MonoMs): void {
     const { ownLimits } = this;
-    const shardCount = [...this.deps.host.all()].filter(({ machine }) => machine.memory !== undefined).length;
+    const shardCount = [...this.deps.host.shards()].length;
     const minimum = minimumShareOf(ownLimits, shardCount);
     let [bytes, items, takenBytes, takenItems, keptBytes, keptItems] = [0, 0, 0, 0, 0, 0];
-    for (const { machine } of this.deps.host.all()) {
-      if (machine.memory === undefined) continue;
-      const { budget, charge, itemCount } = machine.memory;
+    for (const { kv } of this.deps.host.shards()) {
+      const { budget, charge, itemCount } = kv;
       bytes += charge;
       items += itemCount;
       // A shard may hold more than its budget. Shares are rounded down, and the remainder never goes to any shard.
@@ -430,9 +425,8 @@ export class Memory {
     const hasRoomForRestore =
       this.isRestoring && hasUnassignedMemory(this.withRestoreExcess(ownLimits), bytes, items);
     const cheapest = this.cheapestReplicas();
-    for (const replica of this.deps.host.all()) {
-      if (replica.machine.memory === undefined) continue;
-      const { budget, charge, itemCount, lackOfMemoryCount } = replica.machine.memory;
+    for (const replica of this.deps.host.shards()) {
+      const { budget, charge, itemCount, lackOfMemoryCount } = replica.kv;
       const hasUnused = hasSpareMemory(
         ownLimits,
         bytes - charge + budget.bytesMax,
@@ -452,8 +446,7 @@ export class Memory {
         hasUnused || hasUnassigned || hasRoomElsewhere || hasRoomForRestore || donor !== undefined;
       const donorValue = donor === undefined ? Infinity : this.demandOf(donor).offerValue;
       replica.setSpareMemory(hasSpare, isLoading && mayGrow, hasUnused ? 0 : donorValue, hasUnused);
-      if (replica.keepsLoadedKeys || replica.machine.memory.keepsKeys())
-        this.postponedAtMs.set(replica, nowMs);
+      if (replica.keepsLoadedKeys || replica.kv.keepsKeys()) this.postponedAtMs.set(replica, nowMs);
       const wasLeader = this.leaders.has(replica);
       if (replica.serves) this.leaders.add(replica);
       else this.leaders.delete(replica);
@@ -476,9 +469,9 @@ export class Memory {
   /** Keeps proposing the share as the shard's budget until the budget is applied. */
   private applyShare(group: GroupId, nowMs: MonoMs): void {
     const share = this.shareOf.get(group);
-    const replica = this.deps.host.replica(group);
-    const memory = replica?.machine.memory;
-    const isDone = share === undefined || memory === undefined || memory.budget.version >= share.version;
+    const replica = this.deps.host.shard(group);
+    const kv = replica?.kv;
+    const isDone = share === undefined || kv === undefined || kv.budget.version >= share.version;
     if (isDone || replica === null || replica.raft.role !== 'leader') {
       this.pending.delete(group);
       return;
@@ -495,8 +488,8 @@ export class Memory {
   /** Whether a shard led by this node has a change that reallocation may be waiting for. */
   private hasUpdate(nowMs: MonoMs): boolean {
     const isDue = nowMs - this.reportedAtMs >= PRESSURE_REPORT_MS;
-    for (const replica of this.deps.host.all()) {
-      if (!replica.serves || replica.machine.memory === undefined) continue;
+    for (const replica of this.deps.host.shards()) {
+      if (!replica.serves) continue;
       const [last, now] = [this.reported.get(replica.group), this.useOf(replica, nowMs)];
       if (isShortOfMemory(now) && (isDue || last === undefined || !isShortOfMemory(last))) return true;
       if (last === undefined) continue;
@@ -510,8 +503,8 @@ export class Memory {
   }
 
   /** The part of a shard's report that is cheap to compute. */
-  private useOf(replica: Replica, nowMs: MonoMs): Omit<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {
-    const { charge, itemCount, budget, rules } = replica.machine.memory as Kv;
+  private useOf(replica: ShardReplica, nowMs: MonoMs): Omit<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {
+    const { charge, itemCount, budget, rules } = replica.kv;
     const { flow, evictionValue, offerValue } = this.demandOf(replica);
     const needed = nowMs - replica.lackedMemoryAtMs < PRESSURE_MS ? replica.neededMemory : null;
     const isIndexPaused =
@@ -531,12 +524,12 @@ export class Memory {
     };
   }
 
-  private rowOf(replica: Replica, nowMs: MonoMs): MemoryRow {
+  private rowOf(replica: ShardReplica, nowMs: MonoMs): MemoryRow {
     // The last shard of a load is still under pressure afterward, and must not take memory that the others use.
     const keepsKeys = nowMs - (this.postponedAtMs.get(replica) ?? -Infinity) < 2 * PRESSURE_MS;
     return {
       ...this.useOf(replica, nowMs),
-      ...partsOfCharge(replica.machine, this.settings.evictionPolicy, keepsKeys),
+      ...partsOfCharge(replica.kv, this.settings.evictionPolicy, keepsKeys),
     };
   }
 
@@ -546,10 +539,10 @@ export class Memory {
     this.reportedAtMs = nowMs;
     this.reportedTo = leader;
     const rows: MemoryRow[] = [];
-    for (const replica of this.deps.host.all()) {
-      const { memory } = replica.machine;
-      if (memory === undefined || !replica.serves) continue;
-      this.demandOf(replica).measureValues(memory, nowMs);
+    for (const replica of this.deps.host.shards()) {
+      const { kv } = replica;
+      if (!replica.serves) continue;
+      this.demandOf(replica).measureValues(kv, nowMs);
       rows.push(this.rowOf(replica, nowMs));
     }
     this.reported = new Map(rows.map((row) => [row.group, row]));
@@ -586,18 +579,17 @@ export class Memory {
  * assumes that orphaned keys resemble the shard's own keys. An orphaned key can move to disk, but is never evicted.
  */
 export function partsOfCharge(
-  machine: Machine,
+  kv: Kv,
   policy: EvictionPolicy,
   keepsKeys = false,
 ): Pick<MemoryRow, 'orphanedBytes' | 'evictableBytes'> {
-  const memory = machine.memory as Kv;
-  const { charge, itemCount, rules } = memory;
-  const { items = 0, coldItems = 0 } = machine.figures?.() ?? {};
+  const { charge, itemCount, rules } = kv;
+  const { items, coldItems } = kv.figures();
   if (charge === 0 || itemCount + coldItems === 0) return { orphanedBytes: 0, evictableBytes: 0 };
   const ownRatio = Math.min(1, items / (itemCount + coldItems));
   return {
     orphanedBytes: Math.round(charge * (1 - ownRatio)),
-    evictableBytes: Math.floor(memory.evictableBytes(policy, keepsKeys) * (rules.hasTier ? 1 : ownRatio)),
+    evictableBytes: Math.floor(kv.evictableBytes(policy, keepsKeys) * (rules.hasTier ? 1 : ownRatio)),
   };
 }
 

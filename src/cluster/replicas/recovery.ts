@@ -12,6 +12,8 @@ import {
 } from '../../foundation/base/index.js';
 import { configurationEntries } from '../../replication/codec/index.js';
 import { Replica, type CheckpointLimits, type Halt, type Machine } from '../../replication/group/index.js';
+import { ShardReplica } from '../../replication/shard-replica/index.js';
+import type { Kv } from '../../shard/kv/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { GroupMembers, MetaState } from '../meta/index.js';
 import type { Entropy, Logger } from '../../foundation/ports/index.js';
@@ -151,7 +153,7 @@ function loadNewest(
     const onLoaded = (error: Error | null, meta: CheckpointMeta | null, bytes: number): void => {
       if (error === null && meta !== null && meta.stateHash === machine.stateHash())
         return done(machine, pointer, broken, bytes);
-      machine.close?.();
+      machine.close();
       const unknown = unknownVersionIn(error);
       if (unknown !== null) {
         // The checkpoint isn't corrupt. A newer build wrote it.
@@ -214,7 +216,7 @@ function buildReplica(
     termRuns: recovered.termRuns,
     appliedIndex,
   });
-  return new Replica({
+  const options = {
     group: recovered.group,
     id: recovered.replica,
     raft,
@@ -226,7 +228,10 @@ function buildReplica(
     mayLoseCommitted: !deps.settings.log.sync && recovered.group !== META_GROUP,
     host: deps.host,
     logger: deps.logger.child({ component: 'raft', group: recovered.group }),
-  });
+  };
+  return recovered.group === META_GROUP
+    ? new Replica(options)
+    : new ShardReplica({ ...options, machine: machine as Kv });
 }
 
 export function checkpointLimits(settings: NodeSettings, group: GroupId, groups: number): CheckpointLimits {

@@ -201,13 +201,14 @@ export class ReplicaChecks {
 
   private askAll(
     kind: CheckKind,
-    { group, configuration: { homes }, machine: { memory } }: Replica,
+    { group, configuration: { homes } }: Replica,
     index: LogIndex,
     done: (states: readonly ReplicaState[]) => void,
   ): void {
     const { host, calls, verifier } = this.deps;
-    const isRehash = kind === 'rehash' && memory !== undefined;
-    const rehashMs = isRehash ? memory.itemCount * REHASH_MS_PER_ITEM + memory.bytes * REHASH_MS_PER_BYTE : 0;
+    const kv = host.shard(group)?.kv;
+    const isRehash = kind === 'rehash' && kv !== undefined;
+    const rehashMs = isRehash ? kv.itemCount * REHASH_MS_PER_ITEM + kv.bytes * REHASH_MS_PER_BYTE : 0;
     const waitMs = Math.min(WAIT_MS_MAX, Math.round(WAIT_MS + rehashMs));
     const ask = ({ replica, node }: Home, found: (state: ReplicaState | null) => void): void => {
       const request: AuditRequest = { group, replica, index, waitMs, mode: isRehash ? 'slow' : 'hash' };

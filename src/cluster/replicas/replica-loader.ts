@@ -2,14 +2,14 @@
 import {
   META_GROUP,
   NO_SLOTS,
-  type ByteWriter,
+  NO_WALL_OFFSET,
   type Fatal,
   type GroupId,
   type VersionRange,
 } from '../../foundation/base/index.js';
 import type { Halt, Machine, Replica } from '../../replication/group/index.js';
 import type { Host } from '../../replication/host/index.js';
-import { APPLY_VALUE_BYTES_MAX, putFailed } from '../../shard/protocol/index.js';
+import { APPLY_VALUE_BYTES_MAX } from '../../shard/protocol/index.js';
 import { SHARED_ARENAS, type ColdTierDeps } from '../../shard/store/index.js';
 import { SLICE_STEPS } from '../../shard/compute/index.js';
 import type { FeedLimits, Kv, KvOptions } from '../../shard/kv/index.js';
@@ -104,11 +104,11 @@ export class ReplicaLoader {
     host.loading.expect(group, newest !== undefined, host.store.logBytes(group, newest?.index));
   }
 
-  private resize({ group, raft, machine, checkpoints }: Replica): void {
+  private resize({ group, raft, checkpoints }: Replica): void {
     const { settings, view } = this.deps;
     raft.limitTail(tailBytesMax(memoryPlan(settings.memory.max), view.state.shards.length + 1));
     checkpoints.setLimits(checkpointLimits(settings, group, view.state.shards.length + 1));
-    machine.feed?.resize(feedLimits(this.deps));
+    this.deps.host.shard(group)?.kv.feed.resize(feedLimits(this.deps));
   }
 
   stop(): void {
@@ -119,8 +119,8 @@ export class ReplicaLoader {
   /** Frees the memory of all state machines. None of them may be used afterward. */
   closeAll(): void {
     this.stop();
-    for (const machine of this.loading.values()) machine.close?.();
-    for (const { machine } of this.deps.host.all()) machine.close?.();
+    for (const machine of this.loading.values()) machine.close();
+    for (const { machine } of this.deps.host.all()) machine.close();
   }
 
   /**
@@ -200,23 +200,18 @@ function fnv(seed: number, text: string): number {
   return h >>> 0;
 }
 
-/**
- * Adapts the meta group's state machine to the replica interface. The meta group has no keys, so nothing expires and
- * all read commands fail.
- */
+/** The meta group's state machine, as its replica sees it. Nothing in it expires or pauses. */
 class MetaReplicaMachine extends MetaMachine implements Machine {
-  read(_bytes: Uint8Array, _start: number, _end: number, _nowMs: number, out: ByteWriter): 'done' {
-    putFailed(out, 'INVALID_ARGUMENT', 'the meta group holds no keys', 0);
-    return 'done';
-  }
-
-  readAt(_bytes: Uint8Array, _start: number, _end: number, _stampMs: number, out: ByteWriter): 'done' {
-    return this.read(_bytes, _start, _end, _stampMs, out);
-  }
+  readonly runningPosition = -1;
+  readonly requestMemoryBytes = 0;
+  readonly wallOffset = NO_WALL_OFFSET;
+  aheadOfWallMs = 0;
 
   nextDueMs(): number {
     return Infinity;
   }
+
+  close(): void {}
 }
 
 // ---- cold tier --------------------------------------------------------------------------------------------------

@@ -102,12 +102,11 @@ export class ShardCheckpoints {
   private writeMostOversized(): void {
     let oversized: Replica | null = null;
     let [budgetBytes, excessBytes, most] = [0, 0, 0];
-    for (const replica of this.deps.host.all()) {
-      const { checkpoints } = replica;
-      const { memory } = replica.machine;
-      if (memory === undefined || memory.budget.bytesMax === 0 || !checkpoints.canRecover) continue;
-      budgetBytes += memory.budget.bytesMax;
-      const bytes = checkpoints.replayedCharge - Math.max(memory.budget.bytesMax, memory.charge);
+    for (const replica of this.deps.host.shards()) {
+      const { checkpoints, kv } = replica;
+      if (kv.budget.bytesMax === 0 || !checkpoints.canRecover) continue;
+      budgetBytes += kv.budget.bytesMax;
+      const bytes = checkpoints.replayedCharge - Math.max(kv.budget.bytesMax, kv.charge);
       if (bytes <= 0 || checkpoints.isWriting || !checkpoints.hasNewEntries) continue;
       excessBytes += bytes;
       if (bytes > most) [oversized, most] = [replica, bytes];

@@ -1,11 +1,12 @@
 /**
  * A node's part in slot migrations, which move keys between shards (docs/decisions/0110-slot-migration.md). The node
  * tells each shard that it leads which keys the shard map now assigns to that shard. The shard's leader then deletes the
- * keys that it no longer owns (replication/group/writes/background-tasks.ts). Neither step needs the coordinator, so a
+ * keys that it no longer owns (replication/shard-replica/background/background-tasks.ts). Neither step needs the coordinator, so a
  * coordinator crash can't leave a shard blocked in the middle of a slot migration.
  */
 import { ByteWriter } from '../../foundation/base/index.js';
-import { type CommandSink, type Replica } from '../../replication/group/index.js';
+import type { CommandSink } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import { encodeSetOwnership } from '../../shard/protocol/index.js';
 import { ownershipOf } from '../meta/index.js';
@@ -17,14 +18,14 @@ const REST_MS = 1;
 const RETRY_MS = 50;
 
 export interface ShardOwnershipDeps {
-  readonly host: Pick<Host, 'replica'>;
+  readonly host: Pick<Host, 'shard'>;
   readonly view: ClusterView;
   readonly timers: Timers;
 }
 
 export class ShardOwnership {
   /** Replicas that have a command in flight or are pausing after one. */
-  private readonly busy = new WeakSet<Replica>();
+  private readonly busy = new WeakSet<ShardReplica>();
   private isStopped = false;
 
   constructor(private readonly deps: ShardOwnershipDeps) {}
@@ -41,8 +42,8 @@ export class ShardOwnership {
     const { host, view } = this.deps;
     if (this.isStopped) return;
     for (const shard of view.state.shards) {
-      const replica = shard.epoch === undefined ? null : host.replica(shard.id);
-      const memory = replica?.machine.memory;
+      const replica = shard.epoch === undefined ? null : host.shard(shard.id);
+      const memory = replica?.kv;
       if (replica === null || memory === undefined || !replica.serves || this.busy.has(replica)) continue;
       if (memory.ownership.epoch >= (shard.epoch ?? 0)) continue;
       const w = new ByteWriter(256);
@@ -55,7 +56,7 @@ export class ShardOwnership {
     this.isStopped = true;
   }
 
-  private propose(replica: Replica, command: ByteWriter): void {
+  private propose(replica: ShardReplica, command: ByteWriter): void {
     const restFor = (restMs: number): void =>
       void this.deps.timers.after(restMs, () => {
         this.busy.delete(replica);

@@ -8,7 +8,6 @@ import {
   DEFAULT_WORK_LIMITS,
   encodeUtf8,
   hasSlots,
-  NO_SLOTS,
   type Counter,
   type GroupId,
   type MetricsRegistry,
@@ -16,7 +15,8 @@ import {
   type WorkLimits,
 } from '../../foundation/base/index.js';
 import type { ShardSettings } from '../coordinator/index.js';
-import { NO_REPLY, type Replica } from '../../replication/group/index.js';
+import { NO_REPLY } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import {
   encodeRaiseVersion,
@@ -45,14 +45,14 @@ const RETRY_MS = 2000;
 const FULL_MS = 60_000;
 
 /** Proposes a command in a log entry of its own. */
-function submitAlone(replica: Replica, encode: (w: ByteWriter) => void): void {
+function submitAlone(replica: ShardReplica, encode: (w: ByteWriter) => void): void {
   const w = new ByteWriter(256);
   encode(w);
   replica.submitWrite(w.buffer, 0, w.length, NO_REPLY, 0);
 }
 
 export interface PrefixRulesDeps {
-  readonly host: Pick<Host, 'all'>;
+  readonly host: Pick<Host, 'shards'>;
   readonly view: ClusterView;
   readonly metrics: MetricsRegistry;
 }
@@ -64,7 +64,7 @@ export interface PrefixRulesDeps {
 export class PrefixRules {
   private rules: readonly PrefixRule[] = [];
   /** When to next compare a shard's rules with the cluster's current rules. Infinity if they are equal. */
-  private compareAtMs = new WeakMap<Replica, { readonly version: number; readonly atMs: MonoMs }>();
+  private compareAtMs = new WeakMap<ShardReplica, { readonly version: number; readonly atMs: MonoMs }>();
   private readonly rejectedAtMs = new WeakMap<Rule, MonoMs>();
   private readonly rejected: Counter;
   private polledAtMs: MonoMs = 0;
@@ -118,9 +118,9 @@ export class PrefixRules {
   poll(nowMs: MonoMs): void {
     this.polledAtMs = nowMs;
     this.scraped = null;
-    for (const replica of this.deps.host.all()) {
-      const applied = replica.machine.memory?.rules;
-      if (applied === undefined || (applied.isEmpty && this.rules.length === 0)) continue;
+    for (const replica of this.deps.host.shards()) {
+      const applied = replica.kv.rules;
+      if (applied.isEmpty && this.rules.length === 0) continue;
       for (const rule of applied.list) {
         if (rule.rejectedWrites === 0) continue;
         // Every replica rejects the same writes, so only the leader counts them.
@@ -136,9 +136,7 @@ export class PrefixRules {
 
   /** Each rule, with its usage in the shards that this node leads. */
   reports(): RuleReport[] {
-    const led = [...this.deps.host.all()].filter(
-      ({ serves, machine: { memory } }) => serves && hasSlots(memory?.ownership ?? NO_SLOTS),
-    );
+    const led = [...this.deps.host.shards()].filter(({ serves, kv }) => serves && hasSlots(kv.ownership));
     return this.rules.map((rule) =>
       sumOfReports(
         rule,
@@ -147,9 +145,9 @@ export class PrefixRules {
     );
   }
 
-  private reportOf(rule: PrefixRule, { machine }: Replica): RuleReport | null {
+  private reportOf(rule: PrefixRule, { kv }: ShardReplica): RuleReport | null {
     const wanted = ruleOptionsOf(rule);
-    const applied = machine.memory?.rules.withPrefix(wanted.prefix) ?? null;
+    const applied = kv.rules.withPrefix(wanted.prefix) ?? null;
     if (applied === null) return null;
     const { bytes, orphanedBytes, bytesInMemory, coldBytes, items, coldItems, isScanning } = applied.usage;
     const limitBytes = applied.bytesMax + applied.diskBytesMax;
@@ -169,7 +167,7 @@ export class PrefixRules {
   }
 
   /** Proposes the cluster's rules if the shard's rules are older and differ. */
-  private propose(replica: Replica, applied: ShardRules, nowMs: MonoMs): void {
+  private propose(replica: ShardReplica, applied: ShardRules, nowMs: MonoMs): void {
     const { mapVersion } = this.deps.view.state;
     if (applied.version >= mapVersion) return;
     const next = this.compareAtMs.get(replica);
@@ -239,7 +237,7 @@ function hasOptions(
 const SWITCH_RETRY_MS = 1000;
 
 export interface ShardSwitchesDeps {
-  readonly host: Pick<Host, 'all'>;
+  readonly host: Pick<Host, 'shards'>;
   readonly view: ClusterView;
   readonly clock: Clock;
   readonly metrics: MetricsRegistry;
@@ -251,7 +249,7 @@ export interface ShardSwitchesDeps {
  * (docs/decisions/0072-work-budget.md) to the logs of the shards that this node leads. Exports the first as a metric.
  */
 export class ShardSwitches {
-  private retryAtMs = new WeakMap<Replica, MonoMs>();
+  private retryAtMs = new WeakMap<ShardReplica, MonoMs>();
 
   constructor(private readonly deps: ShardSwitchesDeps) {
     const { metrics, clock } = deps;
@@ -277,9 +275,9 @@ export class ShardSwitches {
   }
 
   /** A new leader lowers the limit on memory ahead of its first script, which might not fit into this node. */
-  onRole(replica: Replica): void {
-    const limits = replica.machine.memory?.workLimits;
-    if (limits === undefined || !replica.accepts) return;
+  onShardRole(replica: ShardReplica): void {
+    const limits = replica.kv.workLimits;
+    if (!replica.accepts) return;
     const workLimits = this.deps.workLimits();
     const { mapVersion: version } = this.deps.view.state;
     if (limits.version < version && workLimits.requestMemoryBytesMax < limits.requestMemoryBytesMax)
@@ -292,10 +290,10 @@ export class ShardSwitches {
     const { mapVersion: version } = this.deps.view.state;
     const isOn = readOnly !== null;
     const writer = readOnly?.writer ?? 0;
-    for (const replica of this.deps.host.all()) {
-      const { memory } = replica.machine;
-      if (memory === undefined || !replica.serves) continue;
-      const { readOnly: mode, workLimits: limits } = memory;
+    for (const replica of this.deps.host.shards()) {
+      const { kv } = replica;
+      if (!replica.serves) continue;
+      const { readOnly: mode, workLimits: limits } = kv;
       const needsMode = mode.version < version && (mode.isOn !== isOn || mode.writer !== writer);
       const needsLimits =
         limits.version < version &&
@@ -322,17 +320,17 @@ export class ShardVersions {
   private readonly w = new ByteWriter(64);
 
   constructor(
-    private readonly host: Pick<Host, 'replica' | 'all'>,
+    private readonly host: Pick<Host, 'shard' | 'shards'>,
     private version: number,
   ) {}
 
   onMap({ clusterVersion }: Pick<MetaState, 'clusterVersion'>): void {
     if (clusterVersion <= this.version) return;
     this.version = clusterVersion;
-    for (const replica of this.host.all()) this.onRole(replica);
+    for (const replica of this.host.shards()) this.onShardRole(replica);
   }
 
-  onRole(replica: Replica): void {
+  onShardRole(replica: ShardReplica): void {
     if (replica.raft.role === 'leader' && this.isBehind(replica)) this.pending.set(replica.group, 0);
   }
 
@@ -341,7 +339,7 @@ export class ShardVersions {
   }
 
   private raise(group: GroupId, nowMs: MonoMs): void {
-    const replica = this.host.replica(group);
+    const replica = this.host.shard(group);
     if (replica === null || replica.raft.role !== 'leader' || !this.isBehind(replica)) {
       this.pending.delete(group);
       return;
@@ -354,8 +352,7 @@ export class ShardVersions {
     replica.submitWrite(this.w.buffer, 0, this.w.length, NO_REPLY, 0);
   }
 
-  /** The meta group's state machine has no version of its own. */
-  private isBehind({ machine }: Replica): boolean {
-    return machine.clusterVersion !== undefined && machine.clusterVersion < this.version;
+  private isBehind({ kv }: ShardReplica): boolean {
+    return kv.clusterVersion < this.version;
   }
 }

@@ -20,6 +20,7 @@ import {
   type GroupId,
 } from '../../foundation/base/index.js';
 import type { CommandSink, Replica } from '../../replication/group/index.js';
+import { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import { encodeMark } from '../../shard/kv/index.js';
 import { Tag } from '../../shard/protocol/index.js';
@@ -281,7 +282,7 @@ class StateAudits {
   private awaitMark(request: AuditRequest, untilMs: number, done: Done): void {
     const replica = this.find(request);
     if (typeof replica === 'string') done({ code: 'UNAVAILABLE', message: replica }, null);
-    else if (replica.machine.isPaused === true && replica.servesAnyReads)
+    else if (replica.machine.isPaused && replica.servesAnyReads)
       replica.betweenEntries(() => this.awaitMark(request, untilMs, done));
     else if (replica.appliedIndex >= request.index && replica.servesAnyReads)
       this.audit(replica, request, untilMs, done);
@@ -295,7 +296,7 @@ class StateAudits {
     const marked = stateAt(replica, request);
     if (request.mode === 'hash')
       return done(null, { ...marked, isCorrupt: false, rehashedIndex: 0, items: 0 });
-    const rehash = replica.machine.rehash?.();
+    const rehash = this.deps.host.shard(replica.group)?.kv.rehash();
     if (rehash === undefined)
       return done({ code: 'INVALID_ARGUMENT', message: 'this group has no items to verify' }, null);
     const rehashedIndex = replica.appliedIndex;
@@ -338,12 +339,10 @@ class StateAudits {
   }
 }
 
-function stateAt(
-  { machine, appliedIndex }: Replica,
-  { index, mode }: AuditRequest,
-): Pick<AuditResponse, 'hash' | 'noted'> {
+function stateAt(replica: Replica, { index, mode }: AuditRequest): Pick<AuditResponse, 'hash' | 'noted'> {
+  const kv = replica instanceof ShardReplica ? replica.kv : null;
   return {
-    hash: appliedIndex === index ? machine.stateHash() : (machine.hashAt?.(index) ?? ''),
-    noted: (mode === 'full' ? machine.hashesUpTo?.(index) : undefined) ?? new Uint8Array(0),
+    hash: replica.appliedIndex === index ? replica.machine.stateHash() : (kv?.hashAt(index) ?? ''),
+    noted: (mode === 'full' ? kv?.hashesUpTo(index) : undefined) ?? new Uint8Array(0),
   };
 }

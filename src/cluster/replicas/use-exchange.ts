@@ -15,7 +15,7 @@ import {
   type NodeId,
 } from '../../foundation/base/index.js';
 import { encodeUses, type UsesMessage } from '../../replication/codec/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { FollowerReads } from '../../shard/kv/index.js';
 import type { ClusterView } from '../membership/index.js';
@@ -68,9 +68,9 @@ export class UseExchange {
   }
 
   poll(nowMs: MonoMs): void {
-    for (const replica of this.deps.host.all()) {
+    for (const replica of this.deps.host.shards()) {
       this.reportToLeader(replica);
-      for (const [table, uses] of replica.machine.memory?.useTables() ?? []) {
+      for (const [table, uses] of replica.kv.useTables()) {
         uses.onTime(nowMs);
         this.continueCopy(replica, table, uses, nowMs);
       }
@@ -96,15 +96,15 @@ export class UseExchange {
     }
     for (const [group, keys] of keysByGroup) {
       const message = { group, topic: 'nearHits', keys } as const;
-      if (host.replica(group) !== null) this.onMessage(this.deps.nodeId, message);
+      if (host.shard(group) !== null) this.onMessage(this.deps.nodeId, message);
       else this.send([leaderOf(group) || (map.shard(group)?.replicas[0]?.node ?? 0)], message);
     }
   }
 
   onMessage(from: NodeId, message: UsesMessage): void {
     const { group } = message;
-    const replica = this.deps.host.replica(group);
-    const memory = replica?.machine.memory;
+    const replica = this.deps.host.shard(group);
+    const memory = replica?.kv;
     if (replica === null || memory === undefined) return;
     if (message.topic === 'served') {
       memory.countFollowerReads(message, replica.logTimeMs());
@@ -129,15 +129,14 @@ export class UseExchange {
     this.request(from, group, table, copy);
   }
 
-  private reportToLeader(replica: Replica): void {
-    const reads = replica.machine.memory?.followerReads;
-    if (reads === undefined) return;
+  private reportToLeader(replica: ShardReplica): void {
+    const reads = replica.kv.followerReads;
     reads.send ??= this.senderOf(replica);
     reads.flush();
   }
 
   /** A new leader's idle times start at 0, so it doesn't need the reads from before its term. */
-  private senderOf(replica: Replica): FollowerReads['send'] {
+  private senderOf(replica: ShardReplica): FollowerReads['send'] {
     return (report) => {
       const { group, leaderNode } = replica;
       if (leaderNode !== this.deps.nodeId) this.send([leaderNode], { group, topic: 'served', ...report });
@@ -146,8 +145,8 @@ export class UseExchange {
 
   private sendReads(countMin: number): void {
     let isBusy = false;
-    for (const replica of this.deps.host.all()) {
-      for (const [table, uses] of replica.machine.memory?.useTables() ?? []) {
+    for (const replica of this.deps.host.shards()) {
+      for (const [table, uses] of replica.kv.useTables()) {
         if (uses.unsentReadCount < countMin) continue;
         const hashes = uses.takeReads();
         const others = replica.configuration.homes
@@ -165,7 +164,7 @@ export class UseExchange {
   }
 
   /** A table is new after a restart or a snapshot, and knows nothing of the reads before that. */
-  private continueCopy(replica: Replica, table: number, uses: UseTable, nowMs: MonoMs): void {
+  private continueCopy(replica: ShardReplica, table: number, uses: UseTable, nowMs: MonoMs): void {
     let copy = this.copies.get(uses);
     if (copy === undefined) {
       copy = { startIndex: 0, cursor: 0, askedAtMs: -Infinity, attempts: 0 };
@@ -188,7 +187,7 @@ export class UseExchange {
     this.send([node], { group, topic: 'request', table, cursor: copy.cursor });
   }
 
-  private otherVotersOf({ configuration: { voters, homes } }: Replica): NodeId[] {
+  private otherVotersOf({ configuration: { voters, homes } }: ShardReplica): NodeId[] {
     return homes.flatMap(({ replica, node }) =>
       node !== this.deps.nodeId && voters.includes(replica) ? node : [],
     );

@@ -77,11 +77,11 @@ export interface StateMachine {
    * Whether the last entry has work left, because it is paused or has large values that still have to be copied and
    * hashed. If `apply` is called now, it first does all of that work synchronously.
    */
-  readonly isApplying?: boolean;
+  readonly isApplying: boolean;
   /** The last entry is only partly applied. The state must not be read, hashed or checkpointed. */
-  readonly isPaused?: boolean;
+  readonly isPaused: boolean;
   /** Does a bounded amount of the remaining work. */
-  continueApply?(): void;
+  continueApply(): void;
   /** Returns the timestamp of the last applied entry, which never decreases. */
   timestampMs(): number;
   /**

@@ -150,18 +150,6 @@ export interface CommandSink {
   readonly inner?: CommandSink;
 }
 
-/**
- * Sees a leader's writes before the replica does, and may hold them back (server/gateway/blocking/waiters-first.ts).
- */
-export interface WriteGate {
-  /** Whether the replica must pass this write to `take`, which it then does immediately. */
-  isNeededFor(command: Uint8Array, start: number, end: number, queueId: number): boolean;
-  /** Passes the write to `Replica.submitPastGate`, now or later. `command` is valid only during the call. */
-  take(command: Uint8Array, sink: CommandSink, token: number, flags: number, queueId: number): void;
-  /** Passes on all commands that are being held, in order. */
-  releaseAll(): void;
-}
-
 /** Whether the result at `start` must be delivered to the sink's `onRejected` instead of `onResult`. */
 export function isRejectionFor(sink: CommandSink, result: Uint8Array, start: number): boolean {
   return (

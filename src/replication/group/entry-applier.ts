@@ -22,23 +22,23 @@ import {
 } from '../../foundation/base/index.js';
 import type { EntryResults } from '../../foundation/ports/index.js';
 import { EntryKind, homeOf, SMALL_ENTRIES_BYTES_MAX, type Configuration, type Entry } from '../raft/index.js';
-import type { ChangeSubscriptions } from './change-subscriptions.js';
 import type { HostServices } from './host-services.js';
 import { MachineFailure } from './machine.js';
 import type { ReadExecutor } from './reads/read-executor.js';
 import type { ReplicaContext } from './replica-context.js';
 import type { ReplicaCheckpoints } from './snapshots/replica-checkpoints.js';
-import type { WriteAdmission } from './writes/write-admission.js';
 import { isReadAt, type WriteBatch } from './writes/write-batch.js';
 import type { Proposals } from './writes/write-queue.js';
 
 export interface EntryApplierDeps {
   readonly proposals: Proposals;
   readonly reads: ReadExecutor;
-  readonly admission: WriteAdmission;
   readonly membership: Membership;
   readonly checkpoints: ReplicaCheckpoints;
-  readonly feed: ChangeSubscriptions;
+  /** Called for an entry that the state machine doesn't get, such as a configuration. */
+  onSkipped(entry: Entry): void;
+  /** Called after a turn has applied entries, unless one is paused. */
+  onProgress(): void;
 }
 
 /**
@@ -79,7 +79,7 @@ export class EntryApplier implements EntryResults {
 
   /** Whether an entry is queued or still being applied. */
   get hasEntries(): boolean {
-    return this.head < this.queue.length || this.replica.machine.isApplying === true;
+    return this.head < this.queue.length || this.replica.machine.isApplying;
   }
 
   get isNextLarge(): boolean {
@@ -109,7 +109,7 @@ export class EntryApplier implements EntryResults {
 
   /** See `ReplicaContext.betweenEntries`. */
   betweenEntries(run: () => void): void {
-    if (this.replica.machine.isPaused === true && !this.stopped) this.waiting.push(run);
+    if (this.replica.machine.isPaused && !this.stopped) this.waiting.push(run);
     else run();
   }
 
@@ -125,7 +125,7 @@ export class EntryApplier implements EntryResults {
   run(untilMonoMs: MonoMs): boolean {
     const { replica } = this;
     const { clock } = this.host;
-    const { proposals, reads, membership, checkpoints, feed } = this.deps;
+    const { proposals, reads, membership, checkpoints } = this.deps;
     if (!this.hasEntries && !reads.canRun) return false;
     const { machine } = replica;
     const appliedBefore = this.appliedIndex;
@@ -135,16 +135,13 @@ export class EntryApplier implements EntryResults {
      * Applying waits for the disk if the cold tier's writes are backed up, if a checkpoint pins too much memory, or if
      * the next entry is a configuration change whose record isn't durable yet. The replica is woken once it can continue.
      */
-    let waitsForDisk =
-      this.hasEntries &&
-      this.entry === null &&
-      machine.memory?.coldTier?.deps.store.mustWait(this.wake) === true;
+    let waitsForDisk = this.hasEntries && this.entry === null && replica.size.mustWaitForDisk(this.wake);
     for (let slices = 0; this.hasEntries && !replica.isInstalling && !waitsForDisk && !reads.isPaused;) {
       const wasPaused = this.entry !== null;
       if (wasPaused) {
         if (++slices > SLICES_PER_TURN_MAX || !this.host.largeRequestSlot.mayContinue(machine)) break;
         this.continueEntry();
-      } else if (machine.isApplying === true) {
+      } else if (machine.isApplying) {
         this.continueApply();
       } else if (this.mustYieldToReads()) {
         hasYielded = true;
@@ -173,8 +170,8 @@ export class EntryApplier implements EntryResults {
     if (stepCount > 0 && this.appliedIndex > appliedBefore) replica.raft.onApplied(this.appliedIndex);
     if (this.entry !== null) return !replica.isInstalling;
     if (stepCount > 0) {
-      if (machine.isApplying !== true) checkpoints.maybeStart();
-      feed.afterSlice();
+      if (!machine.isApplying) checkpoints.maybeStart();
+      this.deps.onProgress();
     }
     // Run at least one read batch even if applying used up the time, so that writes can't starve reads. If a
     // long-running read was resumed, run no further batches, so that entries can be applied next.
@@ -233,7 +230,7 @@ export class EntryApplier implements EntryResults {
         throw this.failure(error);
       }
     } else {
-      this.deps.feed.pass(index, term);
+      this.deps.onSkipped(entry);
     }
     this.afterSlice(entry, beganMs);
   }
@@ -246,7 +243,7 @@ export class EntryApplier implements EntryResults {
 
   private continueApply(): void {
     try {
-      this.replica.machine.continueApply?.();
+      this.replica.machine.continueApply();
     } catch (error) {
       throw this.failure(error);
     }
@@ -261,7 +258,7 @@ export class EntryApplier implements EntryResults {
     const { replica, batch } = this;
     const index = this.entry?.index ?? this.appliedIndex;
     const term = this.entry?.term ?? replica.raft.termAt(index);
-    const position = replica.machine.runningPosition ?? -1;
+    const position = replica.machine.runningPosition;
     if (batch !== null) this.deps.proposals.fail(position);
     // An entry can also contain reads. Such a read runs only on the replica where its client is waiting. No client
     // waits when the entry is replayed, so the read is skipped then and can't throw again. So if a read threw, the
@@ -273,20 +270,20 @@ export class EntryApplier implements EntryResults {
 
   private afterSlice(entry: Entry, beganMs: MonoMs): void {
     const { replica, host, batch } = this;
-    const { proposals, admission, membership, checkpoints } = this.deps;
+    const { proposals, membership, checkpoints } = this.deps;
     const { index } = entry;
     const nowMs = host.clock.monoMs();
     this.entryMs += nowMs - beganMs;
-    if (replica.machine.isPaused === true) return;
+    if (replica.machine.isPaused) return;
     this.entry = this.batch = null;
     if (batch !== null) {
       host.metrics.proposeLatency.observe((nowMs - proposals.take(index)) / 1000);
       host.metrics.readsInLog.inc(batch.reads);
-      admission.release(batch);
+      replica.admission.release(batch);
     }
     if (entry.kind === EntryKind.configuration) membership.apply(entry);
     this.appliedIndex = index;
-    admission.onApplied(index);
+    replica.admission.onApplied(index);
     if (replica.halt !== null) return;
     checkpoints.onApplied(entry.data.length, this.entryMs);
     host.observer?.onApply(host.nodeId, replica.group, replica.id, entry, this.stateHash, replica.machine);

@@ -28,8 +28,8 @@ export class LargeRequestSlot {
     if (!this.mayHavePaused) return false;
     let [sum, largest] = [0, 0];
     for (const machine of this.machines()) {
-      sum += bytesOf(machine);
-      largest = Math.max(largest, bytesOf(machine));
+      sum += machine.requestMemoryBytes;
+      largest = Math.max(largest, machine.requestMemoryBytes);
     }
     this.mayHavePaused = sum > 0;
     return sum - largest >= CROWDED_RATIO * this.roomBytes;
@@ -38,8 +38,9 @@ export class LargeRequestSlot {
   /** Whether this state machine's paused request may continue now. */
   mayContinue(machine: Machine): boolean {
     const largeBytes = this.isCrowded ? 0 : LARGE_RATIO * this.roomBytes;
-    if (bytesOf(machine) < largeBytes) return true;
-    if (this.holder === null || bytesOf(this.holder) < Math.max(1, largeBytes)) this.holder = machine;
+    if (machine.requestMemoryBytes < largeBytes) return true;
+    if (this.holder === null || this.holder.requestMemoryBytes < Math.max(1, largeBytes))
+      this.holder = machine;
     return this.holder === machine;
   }
 
@@ -47,8 +48,4 @@ export class LargeRequestSlot {
   release(machine: Machine): void {
     if (this.holder === machine) this.holder = null;
   }
-}
-
-function bytesOf(machine: Machine): number {
-  return machine.requestMemoryBytes ?? 0;
 }

@@ -10,14 +10,13 @@
 import {
   CLOCK_AGREEMENT_MS,
   CLOCK_OFFSET_MAX_MS,
-  NO_WALL_OFFSET,
   TimeSource,
   type MonoMs,
   type WallMs,
   type WallOffset,
 } from '../../foundation/base/index.js';
 import type { Clock } from '../../foundation/ports/index.js';
-import type { Machine } from './machine.js';
+import type { Machine, StateSize } from './machine.js';
 
 /** The clock's relative speed while it is ahead of the cluster's time. */
 const SLOWED_RATE = 0.9;
@@ -32,7 +31,7 @@ export interface ClusterTime {
   readonly isInDoubt: boolean;
 }
 
-type TimedMachine = Pick<Machine, 'timestampMs' | 'wallOffset' | 'aheadOfWallMs' | 'memory'>;
+type TimedMachine = Pick<Machine, 'timestampMs' | 'wallOffset' | 'aheadOfWallMs'>;
 
 /**
  * Its fields of `WallOffset` describe the time that `leaderMs` last returned. Reading the clock also sets the state
@@ -53,6 +52,7 @@ export class LogClock implements WallOffset {
   constructor(
     private readonly host: { readonly clock: Clock; readonly clusterClock: ClusterTime },
     private readonly machine: TimedMachine,
+    private readonly size: Pick<StateSize, 'isMigrating'>,
   ) {}
 
   /** Called when this replica becomes leader. */
@@ -63,7 +63,7 @@ export class LogClock implements WallOffset {
   /** Whether the next leader would be misled if this one wrote no further entry. */
   get isUnrecorded(): boolean {
     const { wallOffset } = this.machine;
-    if (!this.isStarted || wallOffset === undefined) return false;
+    if (!this.isStarted) return false;
     return this.lagMs !== wallOffset.lagMs || this.isEstimated !== wallOffset.isEstimated;
   }
 
@@ -89,14 +89,14 @@ export class LogClock implements WallOffset {
 
   /** Whether `followerMs` keeps up with the leader's clock. It is paused while the shard's time is ahead, or unknown. */
   get isFollowerAccurate(): boolean {
-    const { aheadMs, isEstimated } = this.machine.wallOffset ?? NO_WALL_OFFSET;
+    const { aheadMs, isEstimated } = this.machine.wallOffset;
     if (isEstimated || this.host.clusterClock.isInDoubt) return false;
     return aheadMs === 0 || this.followerMs() >= this.machine.timestampMs() + aheadMs / (1 - SLOWED_RATE);
   }
 
   /** Returns what the log time was `ageMs` ago, as far as the applied entries tell. */
   followerMs(ageMs = 0): WallMs {
-    const { lagMs, isEstimated } = this.machine.wallOffset ?? NO_WALL_OFFSET;
+    const { lagMs, isEstimated } = this.machine.wallOffset;
     const appliedMs = this.machine.timestampMs();
     const clusterMs = this.host.clusterClock.nowMs() - ageMs;
     const nowMs = isEstimated ? appliedMs : Math.floor(clusterMs - lagMs);
@@ -105,7 +105,7 @@ export class LogClock implements WallOffset {
   }
 
   private start(monoMs: MonoMs): void {
-    const { lagMs, isEstimated } = this.machine.wallOffset ?? NO_WALL_OFFSET;
+    const { lagMs, isEstimated } = this.machine.wallOffset;
     this.isStarted = true;
     this.lagMs = lagMs;
     this.isEstimated = isEstimated;
@@ -128,7 +128,7 @@ export class LogClock implements WallOffset {
 
   /** A slot migration converts expiries by the difference between its shards' times, which must not change meanwhile. */
   private get mustKeepOffset(): boolean {
-    return this.aheadMs > 0 && (this.machine.memory?.ownership.next ?? null) !== null;
+    return this.aheadMs > 0 && this.size.isMigrating;
   }
 
   /** How far `timeMs` is ahead of the wall clock, or 0 if that is within the normal skew. */

@@ -5,13 +5,18 @@
 import type { GroupId, LogIndex, NodeId, ReplicaId, WallMs } from '../../foundation/base/index.js';
 import type { Configuration, Raft } from '../raft/index.js';
 import type { LogClock } from './log-clock.js';
-import type { Halt, Machine } from './machine.js';
+import type { Halt, Machine, StateReader, StateSize } from './machine.js';
+import type { Admission } from './writes/admission.js';
+import type { WriteBatch } from './writes/write-batch.js';
 
 export interface ReplicaContext {
   readonly group: GroupId;
   readonly id: ReplicaId;
   readonly raft: Raft;
   readonly machine: Machine;
+  readonly reader: StateReader;
+  readonly size: StateSize;
+  readonly admission: Admission;
   /** The index of the last entry that the state machine applied. */
   readonly appliedIndex: LogIndex;
   /** The active configuration. */
@@ -29,13 +34,13 @@ export interface ReplicaContext {
   readonly halt: Halt | null;
   /** A snapshot is replacing the state. */
   readonly isInstalling: boolean;
-  /** How many batches of cleanup a leader may have in flight (writes/background-work.ts). */
-  readonly batchesInFlightMax: number;
   readonly logClock: LogClock;
   /** Whether the replica leads, and has applied the entries of all earlier terms. */
   readonly knowsLogTime: boolean;
   /** Returns the time that the leader uses to timestamp log entries and to expire items. Other replicas estimate it. */
   logTimeMs(): WallMs;
+  /** Fails the commands that some of the group's replicas couldn't apply yet, and returns the batch without them. */
+  withoutNewerCommands(batch: WriteBatch): WriteBatch;
   /**
    * Calls `run` as soon as no entry is partly applied, which is usually immediately. `run` is also called if the
    * replica stops or a snapshot replaces the state, so `run` must check for both cases.

@@ -1,5 +1,6 @@
 /**
- * One replica of a Raft group. It drives the Raft core and the state machine, and replies to client commands.
+ * One replica of a Raft group. It drives the Raft core and the state machine, and replies to client commands. It
+ * knows nothing about keys or memory: `ShardReplica` adds a shard's features through the hooks at the end of the class.
  *
  *   client commands -> batch -> propose ┐                    ┌-> messages to peers, entries to the log
  *   peer messages   -> step ────────────┴-> core -> Ready ───┼-> committed entries -> apply -> replies
@@ -8,7 +9,7 @@
  * A Ready is one batch of the core's output, as in etcd's Raft library. The host calls the methods in the "one turn"
  * section in the order in which they appear. The replica has no timers of its own.
  */
-import { acceptsAnyStaleness, maySetExpiry } from '../../shard/protocol/index.js';
+import { acceptsAnyStaleness } from '../../shard/protocol/index.js';
 import {
   assert,
   Consistency,
@@ -23,9 +24,9 @@ import {
   type NodeId,
   type ReadyNumber,
   type ReplicaId,
+  type Term,
   type WallMs,
 } from '../../foundation/base/index.js';
-import type { LeaseAmount } from '../../shard/kv/index.js';
 import type { Logger } from '../../foundation/ports/index.js';
 import type {
   ChangeResult,
@@ -40,23 +41,27 @@ import type {
 } from '../raft/index.js';
 import type { CheckpointMeta, CheckpointPointer } from '../storage/index.js';
 import { ApplyBatching } from './apply-batching.js';
-import { ChangeSubscriptions } from './change-subscriptions.js';
 import {
   CommandFlag,
   consistencyOf,
   hasFlag,
-  isInLog,
   NO_QUEUE,
-  withFlag,
   type CommandSink,
   ReadIndexSource,
-  type WriteGate,
 } from './commands.js';
 import { EntryApplier, Membership } from './entry-applier.js';
 import type { HostServices } from './host-services.js';
 import { LogClock } from './log-clock.js';
 import { LostCommitCheck, LostTailCheck } from './lost-entries.js';
-import { MachineFailure, type Halt, type Machine } from './machine.js';
+import {
+  MachineFailure,
+  NO_KEYS,
+  NO_SIZE,
+  type Halt,
+  type Machine,
+  type StateReader,
+  type StateSize,
+} from './machine.js';
 import { ReplicaQuiescence } from './quiescence.js';
 import { ReadExecutor } from './reads/read-executor.js';
 import { ReadIndex } from './reads/read-index.js';
@@ -66,24 +71,9 @@ import { ReplicationLag } from './replication-lag.js';
 import { InMemoryCheckpoints } from './snapshots/in-memory-checkpoints.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
-import { BackgroundWork, batchesInFlightMax } from './writes/background-work.js';
-import { backgroundTasksOf } from './writes/background-tasks.js';
-import { Redelivery } from './writes/redelivery.js';
-import type { Budget } from '../../shard/store/index.js';
-import { WriteAdmission, type PossibleBudget } from './writes/write-admission.js';
+import { ADMIT_ALL, type Admission } from './writes/admission.js';
+import type { WriteBatch } from './writes/write-batch.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
-import { LockQueue } from './lock-queue.js';
-
-/**
- * Idle ticks are used to compact a shard's in-memory hash tables. One tick moves at most this many items, which takes
- * about 0.1 ms.
- */
-const MAINTAIN_ITEMS_MAX = 200;
-/**
- * How long a shard is reported as out of memory after it rejects a write. This is longer than the interval between two
- * metrics scrapes.
- */
-const OUT_OF_MEMORY_MS = 60_000;
 
 /** A replica's host: the services that the replica's components need, plus callbacks for the replica's events. */
 export interface ReplicaHost extends HostServices {
@@ -118,8 +108,6 @@ export interface ReplicaHost extends HostServices {
   onMachineFailed(replica: Replica, halt: Halt | null): void;
   /** The replica is the leader, and one of its followers is suspect and must be replaced. */
   onSuspectFollower(replica: Replica): void;
-  /** The replica has applied a request that published messages. See `MessageListener`. */
-  onPublished?(replica: Replica, number: number, messages: Uint8Array): void;
 }
 
 export interface ReplicaOptions {
@@ -150,24 +138,17 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   readonly membership: Membership;
   readonly quiescence: ReplicaQuiescence;
   readonly checkpoints: ReplicaCheckpoints;
-  readonly feed: ChangeSubscriptions;
-  readonly locks: LockQueue;
-  /** Set while the replica leads a shard that has blocked clients. */
-  gate: WriteGate | null = null;
+  readonly admission: Admission = ADMIT_ALL;
   readonly replicationLag = new ReplicationLag();
-  private readonly host: ReplicaHost;
+  protected readonly host: ReplicaHost;
   private readonly logger: Logger;
   readonly logClock: LogClock;
   private readonly reads = new ReadQueue();
   private readonly readIndex: ReadIndex;
   private readonly proposals = new Proposals();
-  private readonly admission: WriteAdmission;
-  private readonly writes: WriteQueue;
-  private readonly applier: EntryApplier;
+  protected readonly writes: WriteQueue;
+  protected readonly applier: EntryApplier;
   private readonly applyBatching: ApplyBatching;
-  /** Exists only while the replica leads a shard, so nothing carries over to a later term. */
-  private background: BackgroundWork | null = null;
-  private readonly redelivery: Redelivery;
   private readonly lostTailCheck = new LostTailCheck();
   private readonly lostCommitCheck: LostCommitCheck | null;
   /** Set while the replica is scheduled for the host's next turn. */
@@ -196,7 +177,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private inheritedIndex: LogIndex = 0;
   private knownLeader: ReplicaId = 0;
 
-  constructor(options: ReplicaOptions) {
+  constructor(
+    options: ReplicaOptions,
+    readonly reader: StateReader = NO_KEYS,
+    readonly size: StateSize = NO_SIZE,
+  ) {
     const { host, logger } = options;
     this.group = options.group;
     this.id = options.id;
@@ -206,42 +191,29 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.halt = options.halt ?? null;
     this.host = host;
     this.logger = logger;
-    this.logClock = new LogClock(host, options.machine);
-    // Clients don't read from the meta group.
+    this.logClock = new LogClock(host, options.machine, size);
     this.lostCommitCheck = options.mayLoseCommitted === true ? new LostCommitCheck() : null;
     this.membership = new Membership(this, host, () => host.onConfiguration(this));
     const limits = options.checkpointLimits;
     const Checkpoints = limits.inMemoryLogBytes === undefined ? ReplicaCheckpoints : InMemoryCheckpoints;
     this.checkpoints = new Checkpoints(this, host, logger, limits);
-    this.feed = new ChangeSubscriptions(this, host.metrics.feedResyncs, () => this.background?.pause());
     this.readIndex = new ReadIndex(this, host, this.reads);
-    this.admission = new WriteAdmission(this, host);
-    this.writes = new WriteQueue(this, host, this.proposals, this.reads, this.admission);
+    this.writes = new WriteQueue(this, host, this.proposals, this.reads);
     this.applier = new EntryApplier(
       this,
       host,
       {
         proposals: this.proposals,
         reads: new ReadExecutor(this, host, this.reads, this.readIndex, this.writes),
-        admission: this.admission,
         membership: this.membership,
         checkpoints: this.checkpoints,
-        feed: this.feed,
+        onSkipped: ({ index, term }) => this.onEntrySkipped(index, term),
+        onProgress: () => this.onEntriesApplied(),
       },
       options.appliedIndex,
     );
-    this.locks = new LockQueue(this, host, (command, sink, token, flags, queueId) => {
-      if (isInLog(flags)) this.addWrite(command, 0, command.length, sink, token, flags, queueId);
-      else this.addRead(command, 0, command.length, sink, token, flags, queueId);
-    });
     this.applyBatching = new ApplyBatching(this.raft);
-    this.redelivery = new Redelivery(this, host.metrics.redelivered, (command) =>
-      this.submitWrite(command.buffer, 0, command.length, this.redelivery, 0),
-    );
     this.quiescence = new ReplicaQuiescence(this, host, () => this.hasWork);
-    this.feed.place(this.appliedIndex, this.raft.termAt(this.appliedIndex));
-    if (this.machine.onPublished !== undefined)
-      this.machine.onPublished = (number, messages) => host.onPublished?.(this, number, messages);
   }
 
   // ---- state ---------------------------------------------------------------------------------------------------
@@ -250,20 +222,15 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.applier.appliedIndex;
   }
 
-  /** The state hash at `appliedIndex`, or '' if the next entry is partly applied and the hash wasn't recorded. */
+  /** The state hash at `appliedIndex`, or '' if it is unknown because the next entry is partly applied. */
   get stateHash(): string {
-    const { machine } = this;
-    return machine.isPaused === true ? (machine.hashAt?.(this.appliedIndex) ?? '') : machine.stateHash();
+    return this.machine.isPaused ? '' : this.machine.stateHash();
   }
 
   /** Whether this replica is the leader, and a long entry or read has paused, or a large entry is taking long. */
   get isLeadingLongRequest(): boolean {
     if (this.raft.role !== 'leader') return false;
-    return (
-      this.machine.isPaused === true ||
-      this.reads.isPaused ||
-      this.proposals.isWaitingForLarge(this.host.clock)
-    );
+    return this.machine.isPaused || this.reads.isPaused || this.proposals.isWaitingForLarge(this.host.clock);
   }
 
   /** Whether this replica is a follower, and a long linearizable read has paused. */
@@ -316,75 +283,6 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.readIndex.waitMsMax;
   }
 
-  /** Whether the replica is the leader and has rejected a write in the last minute because memory is full. */
-  get isOutOfMemory(): boolean {
-    return this.serves && this.host.clock.monoMs() - this.admission.rejectedAtMs < OUT_OF_MEMORY_MS;
-  }
-
-  /** The last time that a write didn't fit in this shard's memory budget. */
-  get lackedMemoryAtMs(): MonoMs {
-    return this.admission.lackedAtMs;
-  }
-
-  /** The budget that the writes around that time needed. */
-  get neededMemory(): WriteAdmission['neededMemory'] {
-    return this.admission.neededMemory;
-  }
-
-  get evictedMemory(): WriteAdmission['evicted'] {
-    return this.admission.evicted;
-  }
-
-  /** See `WriteAdmission.prepareBudget`. */
-  prepareBudget(budget: Budget): boolean {
-    return this.admission.prepareBudget(budget);
-  }
-
-  /** Records that a command needed a budget of `bytes` and `items`. */
-  noteLackOfMemory(bytes: number, items: number): void {
-    this.admission.noteLack(bytes, items);
-  }
-
-  /**
-   * Announces that the shard's memory budget may grow before `untilMs`. Until then, a write that doesn't fit waits
-   * instead of being rejected immediately.
-   */
-  expectBudgetUntil(untilMs: MonoMs): void {
-    this.admission.expectsBudgetUntilMs = untilMs;
-  }
-
-  /** `possible` is called for a write that is larger than the shard's whole budget. */
-  setPossibleBudget(possible: () => PossibleBudget): void {
-    this.admission.possibleBudget = possible;
-  }
-
-  /** How many leases the shard accepts (shard/kv/state/leases.ts). Null means any number. */
-  setLeaseLimit(limit: LeaseAmount | null): void {
-    this.admission.leaseLimit = limit;
-  }
-
-  /**
-   * While the node has memory that is unused or that other shards can free, a write waits for it instead of being
-   * rejected. It also waits instead of evicting a very large key that is worth more than `value`, and instead of any
-   * eviction while the node `hasUnused` memory, or `isLoading` a backup or a copy and has room.
-   */
-  setSpareMemory(hasSpare: boolean, isLoading: boolean, value = Infinity, hasUnused = false): void {
-    this.admission.hasNodeUnusedMemory = hasUnused;
-    this.admission.hasNodeSpareMemory = hasSpare;
-    this.admission.spareMemoryValue = value;
-    this.admission.isLoading = isLoading;
-  }
-
-  /** See `setSpareMemory`. */
-  get hasSpareMemory(): boolean {
-    return this.admission.hasNodeSpareMemory;
-  }
-
-  /** Whether writes wait for a larger budget instead of evicting, because a backup or a copy is being loaded. */
-  get keepsLoadedKeys(): boolean {
-    return this.admission.isLoading && this.admission.postponesEviction;
-  }
-
   /** Whether there are commands to propose or reject in the next turn. */
   get hasClientWork(): boolean {
     return this.rejectsClients ? this.writes.hasAny : this.writes.isDue && !this.checkpoints.holdsBackWrites;
@@ -396,17 +294,13 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /** Whether any work is in progress that should keep the group from quiescing. */
-  private get hasWork(): boolean {
+  protected get hasWork(): boolean {
     return (
       this.hasClientWork ||
       this.writes.isPaused ||
       this.writes.waitsForClock ||
       this.reads.hasAny ||
       this.applier.hasEntries ||
-      this.background?.isBusy === true ||
-      this.redelivery.isBusy ||
-      this.admission.isBusy ||
-      this.locks.isBusy ||
       this.isInstalling ||
       !this.checkpoints.isQuiet
     );
@@ -450,40 +344,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     flags = 0,
     queueId = NO_QUEUE,
   ): void {
-    const { gate } = this;
-    if (gate !== null && gate.isNeededFor(command, start, end, queueId))
-      gate.take(command.subarray(start, end), sink, token, flags, queueId);
-    else this.submitPastGate(command, start, end, sink, token, flags, queueId);
-  }
-
-  /** Like `submitWrite`, but bypasses `gate`. */
-  submitPastGate(
-    command: Uint8Array,
-    start: number,
-    end: number,
-    sink: CommandSink,
-    token: number,
-    flags: number,
-    queueId: number,
-  ): void {
-    const { locks } = this;
-    const isQueued =
-      locks.isNeededFor(command[start] as number) &&
-      locks.take(command, start, end, sink, token, withFlag(flags, CommandFlag.write), queueId);
-    if (!isQueued) this.addWrite(command, start, end, sink, token, flags, queueId);
-  }
-
-  private addWrite(
-    command: Uint8Array,
-    start: number,
-    end: number,
-    sink: CommandSink,
-    token: number,
-    flags: number,
-    queueId: number,
-  ): void {
     const barrier = hasFlag(flags, CommandFlag.afterReads) ? this.reads.barrier : 0;
-    if (this.group !== META_GROUP && maySetExpiry(command[start] as number)) this.logClock.hasNewWrite = true;
     this.writes.addWrite(command, start, end, barrier, sink, token, queueId);
     this.host.onWriteSubmitted(this);
   }
@@ -500,24 +361,6 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     token: number,
     flags = 0,
     queueId = NO_QUEUE,
-  ): void {
-    const { locks } = this;
-    if (
-      locks.isNeededFor(command[start] as number) &&
-      locks.take(command, start, end, sink, token, flags, queueId)
-    )
-      return;
-    this.addRead(command, start, end, sink, token, flags, queueId);
-  }
-
-  private addRead(
-    command: Uint8Array,
-    start: number,
-    end: number,
-    sink: CommandSink,
-    token: number,
-    flags: number,
-    queueId: number,
   ): void {
     const source = acceptsAnyStaleness(command[start] as number)
       ? ReadIndexSource.applied
@@ -583,15 +426,12 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.raft.tick(decide);
     if (this.raft.role === 'leader') {
       this.replicationLag.note(this.raft.lastIndex, nowMs);
-      this.background?.tick();
-      this.redelivery.tick(nowMs);
-      this.admission.tick();
-      this.locks.tick(nowMs, this.isLeadingLongRequest);
+      this.onLeaderTick(nowMs);
       this.recordLogTime();
       if (this.quiescence.tick()) this.checkpoints.streams.onQuiesced();
     }
     const isApplyBusy = this.applier.hasEntries && !this.mayDelayApply;
-    if (!this.hasClientWork && !isApplyBusy) this.machine.maintain?.(MAINTAIN_ITEMS_MAX);
+    if (!this.hasClientWork && !isApplyBusy) this.onIdleTick();
     this.readIndex.expire();
     this.writes.tick(nowMs);
     this.applyBatching.release();
@@ -612,7 +452,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.rejectUnproposed('UNAVAILABLE');
       return 0;
     }
-    this.background?.onProposed();
+    this.onProposing();
     const bytes = this.writes.propose();
     this.checkpoints.onProposed(bytes);
     return bytes;
@@ -659,8 +499,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       const hasMore = this.applier.run(untilMonoMs);
       this.readIndex.withdrawLate();
       if (!knewLogTime && this.hasClientWork) this.markDirty();
-      this.background?.poll();
-      this.locks.poll();
+      this.afterApply();
       return hasMore;
     } catch (error) {
       if (!(error instanceof MachineFailure)) throw error;
@@ -671,7 +510,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
 
   /**
    * Whether applying can be delayed to form a larger batch (apply-batching.ts). That is true on a follower if no read,
-   * proposal or feed reader is waiting for the next entries.
+   * proposal or watcher is waiting for the next entries.
    */
   private get mayDelayApply(): boolean {
     return (
@@ -680,8 +519,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       this.group !== META_GROUP &&
       !this.reads.hasAny &&
       this.proposals.length === 0 &&
-      this.feed.readerCount === 0 &&
-      this.machine.isApplying !== true
+      !this.isWatched &&
+      !this.machine.isApplying
     );
   }
 
@@ -787,39 +626,17 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     host.onRoleChange(this, change);
   }
 
-  private beginLeadership(): void {
+  protected beginLeadership(): void {
     const { host } = this;
     host.metrics.elections('won').inc();
     this.leadsSinceMs = host.clock.monoMs();
     this.inheritedIndex = this.raft.lastIndex - 1;
     this.logClock.restart();
     this.replicationLag.clear();
-    this.background = this.createBackgroundWork();
-    this.redelivery.restart();
     this.writes.resetHold();
-    this.admission.restart();
-    this.locks.restart();
   }
 
-  get batchesInFlightMax(): number {
-    return batchesInFlightMax(this.feed.readerCount === 0 ? null : (this.machine.feed?.capacity ?? null));
-  }
-
-  private createBackgroundWork(): BackgroundWork | null {
-    const { memory } = this.machine;
-    if (memory === undefined) return null;
-    return new BackgroundWork(backgroundTasksOf(this, memory, this.host), {
-      mayPropose: () => this.serves && !this.writes.isStopped,
-      isApplyBehind: () => this.applier.hasEntries,
-      batchesMax: () => this.batchesInFlightMax,
-      takeWriteSteps: () => memory.takeWriteSteps(),
-      submit: (command, sink) => this.submitWrite(command.buffer, 0, command.length, sink, 0),
-      endEntry: () => this.writes.endEntry(),
-    });
-  }
-
-  private endLeadership(): void {
-    this.background = null;
+  protected endLeadership(): void {
     const { clock, metrics } = this.host;
     metrics.leaderTenure.observe((clock.monoMs() - this.leadsSinceMs) / 1000);
     this.rejectUnproposed('NOT_LEADER');
@@ -827,11 +644,9 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   }
 
   /** Rejects the leader-only commands that haven't been appended to the log. */
-  private rejectUnproposed(reason: ErrorReason): void {
-    this.gate?.releaseAll();
+  protected rejectUnproposed(reason: ErrorReason): void {
     this.writes.reject(reason);
     this.reads.rejectOpenForLeader(reason, this.leaderNode);
-    this.locks.reject(reason);
   }
 
   // ---- snapshots -----------------------------------------------------------------------------------------------
@@ -854,7 +669,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.readIndex.withdrawAll();
     this.reads.rejectUnconfirmed('NOT_LEADER', this.leaderNode);
     this.reads.rejectConfirmed('NOT_LEADER', this.leaderNode);
-    this.machine.cancelRead?.();
+    this.reader.cancelRead();
     host.largeRequestSlot.release(this.machine);
     this.checkpoints.loadReceived(snapshot, (pointer) => {
       if (this.stopped) return;
@@ -863,7 +678,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       host.store.installSnapshot(this.group, { ...snapshot, configuration: this.configuration }, pointer);
       this.applier.reset(index);
       this.halt = null;
-      this.feed.place(index, term);
+      this.onStateReplaced(index, term);
       this.proposals.replyUpTo(index);
       this.snapshotsInstalled++;
       this.logger.info('snapshot installed', { group: this.group, index });
@@ -874,7 +689,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       host.whenDurable(() => {
         if (this.stopped) return;
         this.isInstalling = false;
-        this.feed.onAvailability();
+        this.onAvailabilityChange();
         this.takeCommitted(ready);
         host.onConfiguration(this);
         this.markDirty();
@@ -915,6 +730,39 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.checkpoints.stop();
     this.stopped = true;
     this.applier.stop();
-    this.feed.onAvailability();
+    this.onAvailabilityChange();
   }
+
+  // ---- hooks, which the meta group doesn't need ----------------------------------------------------------------
+
+  withoutNewerCommands(batch: WriteBatch): WriteBatch {
+    return batch;
+  }
+
+  /** Whether anyone follows the state's changes, so that entries should be applied without delay. */
+  protected get isWatched(): boolean {
+    return false;
+  }
+
+  protected onLeaderTick(_nowMs: MonoMs): void {}
+
+  /** Called on a tick on which the replica has nothing to propose or apply. */
+  protected onIdleTick(): void {}
+
+  /** Called before the queued commands are proposed. */
+  protected onProposing(): void {}
+
+  /** Called at the end of every `applyCommitted`, whether or not it applied anything. */
+  protected afterApply(): void {}
+
+  /** See `EntryApplierDeps`. */
+  protected onEntriesApplied(): void {}
+
+  protected onEntrySkipped(_index: LogIndex, _term: Term): void {}
+
+  /** A snapshot at this entry has replaced the state. */
+  protected onStateReplaced(_index: LogIndex, _term: Term): void {}
+
+  /** The replica has stopped, or has finished installing a snapshot. */
+  protected onAvailabilityChange(): void {}
 }

@@ -6,7 +6,7 @@ import {
   type MetricsRegistry,
 } from '../../foundation/base/index.js';
 import type { Replica } from '../group/index.js';
-import type { ChangeFeed, KvStats } from '../../shard/kv/index.js';
+import { registerShardMetrics, type ShardReplica } from '../shard-replica/index.js';
 import type { Clock } from '../../foundation/ports/index.js';
 import type { FollowerStatus } from '../raft/index.js';
 import type { LogStore } from '../storage/index.js';
@@ -24,6 +24,7 @@ export interface HostMetrics {
 export interface HostMetricsDeps {
   readonly metrics: MetricsRegistry;
   readonly replicas: ReadonlyMap<GroupId, Replica>;
+  readonly shards: ReadonlyMap<GroupId, ShardReplica>;
   readonly clusterClock: Pick<ClusterClock, 'rows' | 'isAgreed' | 'aheadOfOwnMs'>;
   readonly clockWatch: Pick<ClockWatch, 'lacksAgreement'>;
   readonly clock: Clock;
@@ -102,64 +103,10 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
   registry.gaugeValue(
     'shards_out_of_memory',
     'Shards led by this node that rejected writes in the last minute because memory is full',
-    () => [...replicas.values()].filter((replica) => replica.isOutOfMemory).length,
+    () => [...deps.shards.values()].filter((replica) => replica.isOutOfMemory).length,
   );
   perShard('log_bytes', "Size of the group's log entries in bytes", (r) => store.logBytes(r.group));
-  const shards = (name: string, help: string, value: (figures: KvStats) => number): void => {
-    registry.gauge(name, help, () =>
-      [...replicas.values()].flatMap((r) => {
-        const figures = r.machine.figures?.();
-        return figures === undefined ? [] : [{ labels: { shard: String(r.group) }, value: value(figures) }];
-      }),
-    );
-  };
-  shards(
-    'cache_items',
-    'Keys in the shard on this node, including expired keys that have not been removed yet',
-    (f) => f.items,
-  );
-  shards('cache_bytes', "Size of the shard's in-memory keys and values on this node", (f) => f.bytes);
-  shards('cold_items', "Keys in the shard that are on disk in this node's cold tier", (f) => f.coldItems);
-  shards('cold_bytes', "Size of the shard's keys and values in this node's cold tier", (f) => f.coldBytes);
-  shards(
-    'session_resumable_replies',
-    'Replies that the shard stores for resumable connections',
-    (f) => f.connectionReplies,
-  );
-  const feeds = (name: string, help: string, value: (feed: ChangeFeed) => number): void => {
-    registry.gauge(name, help, () =>
-      [...replicas.values()].flatMap(({ group, machine: { feed } }) =>
-        feed === undefined ? [] : [{ labels: { shard: String(group) }, value: value(feed) }],
-      ),
-    );
-  };
-  feeds('feed_window_bytes', "Memory used by the shard's change feed on this node", (f) => f.memoryBytes);
-  feeds('feed_window_events', 'Change feed events retained on this node', (f) => f.eventCount);
-  feeds(
-    'feed_oldest_index',
-    'Oldest log index from which the change feed can be read on this node',
-    (f) => f.oldest.index,
-  );
-  registry.gaugeValue('feed_subscribers', 'Change feed readers on this node', () => {
-    let count = 0;
-    for (const replica of replicas.values()) count += replica.feed.readerCount;
-    return count;
-  });
-  const duplicatesReported = new WeakMap<object, number>();
-  registry.gauge('sessions', 'Client sessions that the shard is tracking on this node', () =>
-    [...replicas.values()].flatMap(({ group, machine }) => {
-      const figures = machine.figures?.();
-      if (figures === undefined) return [];
-      duplicates.inc(figures.sessionDuplicates - (duplicatesReported.get(machine) ?? 0));
-      duplicatesReported.set(machine, figures.sessionDuplicates);
-      return [{ labels: { shard: String(group) }, value: figures.sessions }];
-    }),
-  );
-  // Registered after the gauge, because reading the gauge updates this counter.
-  const duplicates = registry.counter(
-    'session_duplicates_total',
-    'Retried writes that this node recognized as duplicates in their session and did not apply again',
-  );
+  registerShardMetrics(registry, deps.shards);
   registry.gauge('clock_offset_seconds', "How far a peer's wall clock is ahead of this node's", () =>
     clusterClock
       .rows()

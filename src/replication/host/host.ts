@@ -26,9 +26,9 @@ import {
   type GroupMetrics,
   type Halt,
   type Replica,
-  type ReplicaHost,
   CommandStages,
 } from '../group/index.js';
+import { ShardReplica, type ShardHost } from '../shard-replica/index.js';
 import {
   NO_TRACE,
   type Clock,
@@ -106,13 +106,13 @@ export interface HostOptions {
   readonly onConfiguration: (replica: Replica) => void;
   readonly onRemoved: (replica: Replica, version: number) => void;
   readonly onSuspectFollower: (replica: Replica) => void;
-  readonly onPublished?: ReplicaHost['onPublished'];
+  readonly onPublished?: ShardHost['onPublished'];
   readonly onMachineFailed: (replica: Replica, halt: Halt | null) => void;
   /** Called when another node has a newer shard map. */
   readonly onMapVersion: (from: NodeId, version: number) => void;
 }
 
-export class Host implements ReplicaHost {
+export class Host implements ShardHost {
   readonly nodeId: NodeId;
   readonly clock: Clock;
   readonly store: LogStore;
@@ -133,13 +133,11 @@ export class Host implements ReplicaHost {
   readonly nodeMemory = {
     limitBytes: 0,
     usedBytes: (): number =>
-      [...this.all()].reduce(
-        (sum, { machine: { memory } }) =>
-          sum + (memory === undefined ? 0 : memory.charge + memory.loadingCharge),
-        0,
-      ),
+      [...this.all()].reduce((sum, { size }) => sum + size.charge + size.loadingCharge, 0),
   };
   private readonly replicas = new Map<GroupId, Replica>();
+  /** The replicas other than that of the meta group. */
+  private readonly shardReplicas = new Map<GroupId, ShardReplica>();
   private readonly turns: TurnLoop;
   private readonly inbox: MessageInbox;
   private readonly outbox: Outbox;
@@ -172,7 +170,7 @@ export class Host implements ReplicaHost {
     this.clockWatch = new ClockWatch({ ...options, clusterClock });
     this.sessionClock = new SessionClock(clock, () => {
       let latestMs = 0;
-      for (const { machine } of replicas.values()) latestMs = Math.max(latestMs, machine.sessionClockMs ?? 0);
+      for (const { kv } of this.shards()) latestMs = Math.max(latestMs, kv.sessionClockMs);
       return latestMs;
     });
     this.loading = new LocalLoading(clock);
@@ -189,6 +187,7 @@ export class Host implements ReplicaHost {
     const hostMetrics = createHostMetrics({
       ...options,
       replicas,
+      shards: this.shardReplicas,
       clusterClock,
       clockWatch: this.clockWatch,
     });
@@ -298,6 +297,7 @@ export class Host implements ReplicaHost {
   addReplica(replica: Replica): void {
     assert(!this.replicas.has(replica.group), `group ${replica.group} already has a replica on this node`);
     this.replicas.set(replica.group, replica);
+    if (replica instanceof ShardReplica) this.shardReplicas.set(replica.group, replica);
     this.loading.onStarted(replica);
     this.markDirty(replica);
   }
@@ -308,7 +308,7 @@ export class Host implements ReplicaHost {
     if (replica === undefined) return;
     replica.stop();
     try {
-      replica.machine.close?.();
+      replica.machine.close();
     } catch (error) {
       if (!replica.hasFailed) throw error;
       this.options.logger.warn('could not free the memory of a failed replica', {
@@ -317,6 +317,7 @@ export class Host implements ReplicaHost {
       });
     }
     this.replicas.delete(group);
+    this.shardReplicas.delete(group);
     this.loading.forget(group);
     this.quiescence.endedLeaderships.onRole(group, false, this.clock.monoMs());
     this.turns.endLongTick();
@@ -330,6 +331,15 @@ export class Host implements ReplicaHost {
 
   all(): Iterable<Replica> {
     return this.replicas.values();
+  }
+
+  /** Like `replica`, but null for the meta group. */
+  shard(group: GroupId): ShardReplica | null {
+    return this.shardReplicas.get(group) ?? null;
+  }
+
+  shards(): Iterable<ShardReplica> {
+    return this.shardReplicas.values();
   }
 
   /** Returns the status of the snapshot that this node is receiving for a group, or null if there is none. */
@@ -510,10 +520,8 @@ export class Host implements ReplicaHost {
   /** The latest wall-clock time that the applied entries of this node's shards record, or 0. */
   private loggedWallMs(): WallMs {
     let latestMs = 0;
-    for (const { machine } of this.replicas.values()) {
-      if (machine.wallOffset !== undefined)
-        latestMs = Math.max(latestMs, machine.timestampMs() - aheadOfWallMsOf(machine.wallOffset));
-    }
+    for (const { kv } of this.shards())
+      latestMs = Math.max(latestMs, kv.timestampMs() - aheadOfWallMsOf(kv.wallOffset));
     return latestMs;
   }
 
@@ -570,7 +578,7 @@ export class Host implements ReplicaHost {
     this.options.onSuspectFollower(replica);
   }
 
-  onPublished(replica: Replica, number: number, messages: Uint8Array): void {
+  onPublished(replica: ShardReplica, number: number, messages: Uint8Array): void {
     this.options.onPublished?.(replica, number, messages);
   }
 

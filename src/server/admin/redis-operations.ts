@@ -20,7 +20,7 @@ import {
   type WallMs,
 } from '../../foundation/base/index.js';
 import type { MessageBus } from '../../cluster/bus/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { Clock, ControlMethods, ReadProcess, Timers } from '../../foundation/ports/index.js';
 import {
@@ -167,10 +167,10 @@ export class RedisOperations implements NodeOperations, NodeService {
   private countHere(): ShardCount[] {
     const { view } = this.deps;
     const { map } = view;
-    const isCurrent = ({ group, machine, suspect }: Replica): boolean => {
-      const ownership = machine.memory?.ownership;
+    const isCurrent = ({ group, kv, suspect }: ShardReplica): boolean => {
+      const ownership = kv.ownership;
       const slots = map.shard(group) ?? NO_SLOTS;
-      if (suspect !== null || ownership === undefined || !areSameSlots(ownership, slots)) return false;
+      if (suspect !== null || !areSameSlots(ownership, slots)) return false;
       return !hasSlots(slots) || ownership.placements.hasSlotsOf(map.placements);
     };
     return this.shards()
@@ -227,7 +227,7 @@ export class RedisOperations implements NodeOperations, NodeService {
   }
 
   writeCheckpoints(done: OperationDone): void {
-    const write = ({ group, checkpoints }: Replica, reply: OperationDone): void =>
+    const write = ({ group, checkpoints }: ShardReplica, reply: OperationDone): void =>
       checkpoints.request((outcome) =>
         reply(
           outcome.kind === 'rejected' ? `shard ${group} didn't write a checkpoint: ${outcome.reason}` : '',
@@ -243,11 +243,11 @@ export class RedisOperations implements NodeOperations, NodeService {
     });
   }
 
-  private shards(): Replica[] {
-    return [...this.deps.host.all()].filter((replica) => replica.group !== META_GROUP);
+  private shards(): ShardReplica[] {
+    return [...this.deps.host.shards()];
   }
 
-  private memoryFacts(replicas: readonly Replica[]): NodeFacts['memory'] {
+  private memoryFacts(replicas: readonly ShardReplica[]): NodeFacts['memory'] {
     const { memory } = this.deps;
     const tableBytes = this.measureTables();
     return {
@@ -255,7 +255,7 @@ export class RedisOperations implements NodeOperations, NodeService {
       tableBytes,
       tableBytesMax: this.tableBytesMax,
       peakAtMs: this.peakAtMs,
-      dataBytes: replicas.reduce((sum, { machine }) => sum + (machine.memory?.bytes ?? 0), 0),
+      dataBytes: replicas.reduce((sum, { kv }) => sum + kv.bytes, 0),
       arenas: SHARED_ARENAS.figures,
       policy: REDIS_POLICY_NAMES[memory.clusterSettings.evictionPolicy],
     };
@@ -263,32 +263,30 @@ export class RedisOperations implements NodeOperations, NodeService {
 
   private measureTables(): number {
     let bytes = 0;
-    for (const { machine } of this.deps.host.all()) bytes += machine.memory?.memoryBytes ?? 0;
+    for (const { kv } of this.deps.host.shards()) bytes += kv.memoryBytes;
     if (bytes > this.tableBytesMax) [this.tableBytesMax, this.peakAtMs] = [bytes, this.deps.clock.wallMs()];
     return bytes;
   }
 }
 
-function isLeader({ raft }: Replica): boolean {
+function isLeader({ raft }: ShardReplica): boolean {
   return raft.role === 'leader';
 }
 
-function entriesSinceCheckpoint({ appliedIndex, checkpoints }: Replica): number {
+function entriesSinceCheckpoint({ appliedIndex, checkpoints }: ShardReplica): number {
   return Math.max(0, appliedIndex - (checkpoints.pointers[0]?.index ?? 0));
 }
 
 /** The databases that have keys in these replicas. */
-function databasesOf(replicas: readonly Replica[]): DatabaseFacts[] {
+function databasesOf(replicas: readonly ShardReplica[]): DatabaseFacts[] {
   return sumOf(
     replicas.flatMap((replica) =>
-      (replica.machine.databaseStats?.() ?? []).map(
-        ({ database, items, expiringItems, averageExpiryMs }) => ({
-          database,
-          keys: items,
-          expires: expiringItems,
-          averageTtlMs: Math.max(0, averageExpiryMs - replica.logTimeMs()),
-        }),
-      ),
+      replica.kv.databaseStats().map(({ database, items, expiringItems, averageExpiryMs }) => ({
+        database,
+        keys: items,
+        expires: expiringItems,
+        averageTtlMs: Math.max(0, averageExpiryMs - replica.logTimeMs()),
+      })),
     ),
   );
 }

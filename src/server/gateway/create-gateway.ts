@@ -89,7 +89,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
   });
   const forwardServer = new ForwardServer({ ...deps, relays, metrics, mapVersion: () => deps.map().version });
   const bus = new WaiterBus(deps.bus, nodeId, timers);
-  const waitQueues = new WaitQueues({ nodeId, clock, timers, bus, replica: (shard) => host.replica(shard) });
+  const waitQueues = new WaitQueues({ nodeId, clock, timers, bus, replica: (shard) => host.shard(shard) });
   const gateway = new Gateway({
     ...deps,
     dispatcher,
@@ -104,7 +104,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     busy: dispatcher.busy,
     bus: deps.bus,
     now: () => clock.monoMs(),
-    replicas: () => host.all(),
+    replicas: () => host.shards(),
     waitingTransactions: () => dispatcher.coordinator.waitingFor(dispatcher.busy),
   });
   const memory = watchClientMemory(deps);
@@ -152,7 +152,7 @@ function watchClientMemory({
   return {
     poll(nowMs) {
       let usedBytes = 0;
-      for (const { machine } of host.all()) usedBytes += machine.memory?.heldBytes ?? 0;
+      for (const { kv } of host.shards()) usedBytes += kv.heldBytes;
       sources.poll(nowMs, Math.max(0, dataBytesMax - usedBytes));
       evictions.inc(memory.evictedCount - evictions.value);
     },

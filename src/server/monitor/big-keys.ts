@@ -12,7 +12,7 @@ import {
   type GroupId,
   type MonoMs,
 } from '../../foundation/base/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import { databaseOfCursor, KEY_BYTES_SHOWN_MAX } from '../../shard/kv/index.js';
 import { Item, typeNameOf } from '../../shard/store/index.js';
@@ -39,7 +39,7 @@ const RECENT_MS = 60_000;
 export type BigKeysResult = Pick<TopKeysResponse, 'big' | 'searchedKeys' | 'totalKeys'>;
 
 export interface BigKeysDeps {
-  readonly host: Pick<Host, 'all' | 'replica'>;
+  readonly host: Pick<Host, 'shards' | 'shard'>;
   readonly clock: Clock;
   readonly timers: Timers;
 }
@@ -104,8 +104,8 @@ export class BigKeys {
     const { item } = this;
     const { found, cursor } = search;
     const shard = search.shards.at(-1) as GroupId;
-    const machine = this.deps.host.replica(shard)?.machine;
-    const toWallMs = -aheadOfWallMsOf(machine?.wallOffset ?? NO_WALL_OFFSET);
+    const kv = this.deps.host.shard(shard)?.kv;
+    const toWallMs = -aheadOfWallMsOf(kv?.wallOffset ?? NO_WALL_OFFSET);
     const visit = (): void => {
       search.keys++;
       const valueBytes = item.valueEnd - item.valueStart;
@@ -122,7 +122,7 @@ export class BigKeys {
       found.splice(found.findLastIndex((other) => other.valueBytes >= valueBytes) + 1, 0, row);
       found.length = Math.min(found.length, TOP_KEYS_MAX);
     };
-    search.cursor = machine?.sweep?.(cursor, item, visit) ?? 0;
+    search.cursor = kv?.sweep(cursor, item, visit) ?? 0;
     if (search.cursor === 0) search.shards.pop();
   }
 
@@ -133,9 +133,9 @@ export class BigKeys {
       ...this.lastFound,
       ...(this.search?.found ?? []),
     ]) {
-      const replica = host.replica(shard);
+      const replica = host.shard(shard);
       if (replica?.serves !== true) continue;
-      const valueBytes = replica.machine.memory?.valueLengthOf(database, key, 0, key.length) ?? 0;
+      const valueBytes = replica.kv.valueLengthOf(database, key, 0, key.length);
       const shown = key.subarray(0, KEY_BYTES_SHOWN_MAX);
       const row = {
         key: shown,
@@ -149,15 +149,13 @@ export class BigKeys {
       };
       if (valueBytes > 0) big.set(`${shard} ${database} ${key.length} ${decodeLatin1(shown)}`, row);
     }
-    const totalKeys = this.led().reduce((sum, { machine }) => sum + (machine.memory?.itemCount ?? 0), 0);
+    const totalKeys = this.led().reduce((sum, { kv }) => sum + kv.itemCount, 0);
     const isRecent = clock.monoMs() - this.finishedAtMs < RECENT_MS;
     const searchedKeys = this.search === null || isRecent ? totalKeys : Math.min(totalKeys, this.search.keys);
     return { big: [...big.values()], searchedKeys, totalKeys };
   }
 
-  private led(): Replica[] {
-    return [...this.deps.host.all()].filter(
-      (replica) => replica.serves && replica.machine.sweep !== undefined,
-    );
+  private led(): ShardReplica[] {
+    return [...this.deps.host.shards()].filter((replica) => replica.serves);
   }
 }

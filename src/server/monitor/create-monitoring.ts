@@ -46,9 +46,9 @@ export function createMonitoring(context: MemberContext, deps: MonitoringDeps) {
     nodeReport: (request, reply) => debug.nodeReport(request, reply),
     traceKey: ({ key, shard }, reply) => {
       const deletions = deps.access.control.deletions.find(key, clock.monoMs());
-      const replica = host.replica(shard);
+      const replica = host.shard(shard);
       const kept = replica?.feed.kept;
-      const isCold = replica?.machine.memory?.isCold(key) ?? false;
+      const isCold = replica?.kv.isCold(key) ?? false;
       reply(null, {
         deletions,
         keptChanges: kept?.count ?? 0,

@@ -1,12 +1,12 @@
 /** Looks keys up in the node's history of evictions, as far back as their replica has seen every change of them. */
 import type { WallMs } from '../../foundation/base/index.js';
 import type { ClusterView } from '../../cluster/membership/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { KeySampler } from '../../shard/kv/index.js';
 
 export interface EvictedKeysDeps {
-  readonly host: Pick<Host, 'all' | 'replica'>;
+  readonly host: Pick<Host, 'shards' | 'shard'>;
   readonly view: Pick<ClusterView, 'map'>;
 }
 
@@ -18,7 +18,7 @@ interface Period {
 }
 
 export class EvictedKeys {
-  private readonly periods = new WeakMap<Replica, Period>();
+  private readonly periods = new WeakMap<ShardReplica, Period>();
 
   constructor(
     private readonly deps: EvictedKeysDeps,
@@ -26,22 +26,22 @@ export class EvictedKeys {
   ) {}
 
   poll(): void {
-    for (const replica of this.deps.host.all()) this.periodOf(replica);
+    for (const replica of this.deps.host.shards()) this.periodOf(replica);
   }
 
   /** How long ago this key of database 0 was evicted, if that is known to be its last change. */
   secondsAgo(key: Uint8Array): number | undefined {
     const { map } = this.deps.view;
-    const replica = this.deps.host.replica(map.shardIdOfSlot(map.placements.slotOf(0, key)));
-    const kv = replica?.machine.memory;
+    const replica = this.deps.host.shard(map.shardIdOfSlot(map.placements.slotOf(0, key)));
+    const kv = replica?.kv;
     if (replica === null || kv === undefined) return undefined;
     const atMs = this.sampler.evictions.find(kv.hash(key, 0, key.length), key);
     if (atMs === null || atMs < this.periodOf(replica).sinceMs) return undefined;
     return Math.max(1, Math.ceil((replica.logTimeMs() - atMs) / 1000));
   }
 
-  private periodOf(replica: Replica): Period {
-    const [snapshots, epoch] = [replica.snapshotsInstalled, replica.machine.memory?.ownership.epoch];
+  private periodOf(replica: ShardReplica): Period {
+    const [snapshots, epoch] = [replica.snapshotsInstalled, replica.kv.ownership.epoch];
     let period = this.periods.get(replica);
     if (period?.snapshots !== snapshots || period.epoch !== epoch)
       this.periods.set(replica, (period = { snapshots, epoch, sinceMs: replica.logTimeMs() }));

@@ -20,14 +20,14 @@ import { isSetByCluster, type MemoryLimit } from './full-shards.js';
 const NEXT_LEASE_BYTES = chargeOf(256, LEASE_VALUE_BYTES_MAX);
 
 export interface FullLeasesDeps {
-  readonly host: Pick<Host, 'all'>;
+  readonly host: Pick<Host, 'shards'>;
   readonly memory: Pick<Memory, 'ownLimits' | 'configuredLimits' | 'leaseLimit'>;
 }
 
 /** See `NodeReport` in operations/findings/facts.ts. */
 export function findFullLeases({ host, memory }: FullLeasesDeps) {
-  const shards = [...host.all()].flatMap(({ group: shard, serves, machine: { memory: kv } }) =>
-    serves && kv !== undefined && hasSlots(kv.ownership) ? { shard, kv } : [],
+  const shards = [...host.shards()].flatMap(({ group: shard, serves, kv }) =>
+    serves && hasSlots(kv.ownership) ? { shard, kv } : [],
   );
   const reaching = (limitOf: (kv: Kv, limit: LeaseAmount) => MemoryLimit | null) =>
     shards.flatMap(({ shard, kv }) => {

@@ -1,18 +1,17 @@
 /** Finds the prefixes that would reject the next write because of their rule's limit, in the shards that this node leads. */
 import { decodeUtf8, hasSlots, type MetricsRegistry } from '../../foundation/base/index.js';
-import type { Machine } from '../../replication/group/index.js';
 import type { Host } from '../../replication/host/index.js';
-import type { Rule } from '../../shard/kv/index.js';
+import type { Rule, Kv } from '../../shard/kv/index.js';
 import { findWriteSizes, lacksRoom, neededAfterRejection, type Room } from './next-write.js';
 
 export interface FullPrefixesDeps {
-  readonly host: Pick<Host, 'all'>;
+  readonly host: Pick<Host, 'shards'>;
   readonly metrics: MetricsRegistry;
 }
 
 interface LimitedRule {
   readonly rule: Rule;
-  readonly machine: Machine;
+  readonly kv: Kv;
 }
 
 export class FullPrefixes {
@@ -52,13 +51,13 @@ export class FullPrefixes {
     );
   }
 
-  private writeSizesOf({ rule, machine }: LimitedRule, room: Room): number[] {
+  private writeSizesOf({ rule, kv }: LimitedRule, room: Room): number[] {
     // Such a rule makes room for a large write.
     if (rule.evicts || rule.hasTier) return [];
     const last = this.writes.get(rule.usage);
     if (last?.room.usedBytes === room.usedBytes && last.room.keys === room.keys) return last.sizes;
-    const sizes = findWriteSizes(machine, room, (item) => {
-      let matching = machine.memory?.rules.ruleOf(item) ?? null;
+    const sizes = findWriteSizes(kv, room, (item) => {
+      let matching = kv.rules.ruleOf(item) ?? null;
       while (matching !== null && matching !== rule) matching = matching.parent;
       return matching !== null;
     });
@@ -81,9 +80,9 @@ export class FullPrefixes {
   }
 
   private limitedRules(): LimitedRule[] {
-    return [...this.deps.host.all()].flatMap(({ serves, machine, machine: { memory } }) =>
-      serves && memory?.rules.hasLimits === true && hasSlots(memory.ownership)
-        ? memory.rules.list.filter(({ bytesMax }) => bytesMax > 0).map((rule) => ({ rule, machine }))
+    return [...this.deps.host.shards()].flatMap(({ serves, kv }) =>
+      serves && kv.rules.hasLimits && hasSlots(kv.ownership)
+        ? kv.rules.list.filter(({ bytesMax }) => bytesMax > 0).map((rule) => ({ rule, kv }))
         : [],
     );
   }

@@ -5,7 +5,7 @@
 import { hasSlots, type MonoMs } from '../../foundation/base/index.js';
 import { chargeBytesMax, obtainableShareOf, type NodeLimits } from '../../cluster/coordinator/index.js';
 import type { Memory } from '../../cluster/replicas/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { Kv } from '../../shard/kv/index.js';
 import { isLargestBudget, SHARD_BYTES_MAX } from '../../shard/store/index.js';
@@ -25,7 +25,7 @@ export interface FullShard {
 }
 
 export interface FullShardsDeps {
-  readonly host: Pick<Host, 'all'>;
+  readonly host: Pick<Host, 'shards'>;
   readonly siblings: SiblingMemory;
   readonly memory: Pick<Memory, 'ownLimits' | 'configuredLimits' | 'dividedLimits' | 'replicaMemory'>;
 }
@@ -38,24 +38,24 @@ interface Rejection {
 }
 
 interface Shard extends Room {
-  readonly replica: Replica;
+  readonly replica: ShardReplica;
   readonly kv: Kv;
   readonly evictableBytes: number;
   readonly itemsMax: number;
 }
 
 export class FullShards {
-  private readonly lackedAtMs = new WeakMap<Replica, MonoMs>();
-  private readonly rejections = new WeakMap<Replica, Rejection>();
+  private readonly lackedAtMs = new WeakMap<ShardReplica, MonoMs>();
+  private readonly rejections = new WeakMap<ShardReplica, Rejection>();
 
   constructor(private readonly deps: FullShardsDeps) {}
 
   poll(nowMs: MonoMs): void {
     const { host, siblings } = this.deps;
-    const isDue = (replica: Replica): boolean =>
+    const isDue = (replica: ShardReplica): boolean =>
       this.hasNewRejection(replica) || this.rejections.has(replica);
     siblings.poll(nowMs, siblings.exist && this.shards().some((shard) => this.lackedBy(shard) !== null));
-    if ([...host.all()].some(isDue)) this.find();
+    if ([...host.shards()].some(isDue)) this.find();
   }
 
   find(): FullShard[] {
@@ -69,7 +69,7 @@ export class FullShards {
   }
 
   private shards(): Shard[] {
-    return [...this.deps.host.all()].flatMap(shardOf);
+    return [...this.deps.host.shards()].flatMap(shardOf);
   }
 
   private reachedLimit(shard: Shard): FullShard['limit'] | null {
@@ -104,12 +104,12 @@ export class FullShards {
     const { replica, kv, freeBytes, evictableBytes } = shard;
     const lacksBytes =
       freeBytes < (this.rejections.get(replica)?.neededBytes ?? 0) ||
-      lacksRoom(shard, () => findWriteSizes(replica.machine, shard, () => true));
+      lacksRoom(shard, () => findWriteSizes(replica.kv, shard, () => true));
     if (lacksBytes) return 'memory.max';
     return evictableBytes === 0 && kv.itemCount >= (shard.itemsMax || Infinity) ? 'memory.maxItems' : null;
   }
 
-  private hasNewRejection(replica: Replica): boolean {
+  private hasNewRejection(replica: ShardReplica): boolean {
     return replica.isOutOfMemory && replica.lackedMemoryAtMs !== this.lackedAtMs.get(replica);
   }
 }
@@ -122,13 +122,13 @@ export function isSetByCluster(
   return memory.ownLimits[field] !== memory.configuredLimits[field];
 }
 
-function shardOf(replica: Replica): Shard[] {
-  const kv = replica.machine.memory;
-  if (kv === undefined || replica.halt !== null || replica.isInstalling) return [];
+function shardOf(replica: ShardReplica): Shard[] {
+  const { kv } = replica;
+  if (replica.halt !== null || replica.isInstalling) return [];
   return [shardWith(kv.budget, replica, kv)];
 }
 
-function shardWith({ bytesMax, itemsMax }: NodeLimits, replica: Replica, kv: Kv): Shard {
+function shardWith({ bytesMax, itemsMax }: NodeLimits, replica: ShardReplica, kv: Kv): Shard {
   const limitBytes = Math.min(bytesMax || Infinity, SHARD_BYTES_MAX);
   const evictableBytes = kv.evictor === null ? 0 : kv.evictableBytes();
   const { charge: usedBytes, itemCount: keys } = kv;

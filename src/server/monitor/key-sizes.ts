@@ -6,9 +6,8 @@
  * Other large values can be too rare for the sample, and still hold most of the memory. The scan can therefore go on
  * as a search, which labels only the large keys, and just adds up the small ones.
  */
-import type { Machine } from '../../replication/group/index.js';
 import { chargeOf, HUGE_COLLECTION_BYTES, Item } from '../../shard/store/index.js';
-import { databaseOfCursor, firstCursorOf } from '../../shard/kv/index.js';
+import { databaseOfCursor, firstCursorOf, type Kv } from '../../shard/kv/index.js';
 
 /** Ends a scan early if keys are longer than this on average. */
 const BYTES_PER_KEY_MAX = 256;
@@ -39,26 +38,25 @@ type LabelOf<T> = (item: Item, database: number) => T;
  * among up to `searchedMax` keys. Runs in one turn of the event loop.
  */
 export function sampleKeySizes<T>(
-  machine: Machine,
+  kv: Kv,
   keysMax: number,
   labelOf: LabelOf<T>,
   searchedMax = 0,
 ): KeySizes<T> {
-  const databases = machine.databaseStats?.() ?? [];
+  const databases = kv.databaseStats();
   const item = new Item();
   const huge: SampledKey<T>[] = [];
   const counts = databases.map(({ database, items }) => {
     const before = huge.length;
-    machine.visitHuge?.(database, item, () => {
+    kv.visitHuge(database, item, () => {
       huge.push({ label: labelOf(item, database), keys: 1, memoryBytes: bytesOf(item) });
     });
     return { database, keys: Math.max(1, items - (huge.length - before)) };
   });
-  const restBytes = Math.max(0, (machine.memory?.charge ?? 0) - memoryOf(huge));
+  const restBytes = Math.max(0, kv.charge - memoryOf(huge));
   const largeBytes = (LARGE_RATIO * restBytes) / counts.reduce((sum, { keys }) => sum + keys, 0);
   const scans = counts.map(
-    ({ database, keys }) =>
-      new Scan(machine, database, keys, labelOf, searchedMax > 0 ? largeBytes : Infinity),
+    ({ database, keys }) => new Scan(kv, database, keys, labelOf, searchedMax > 0 ? largeBytes : Infinity),
   );
   const estimate = (): SampledKey<T>[] => scans.flatMap((scan) => scan.estimate());
   for (const scan of scans) scan.sample(keysMax / scans.length);
@@ -89,7 +87,7 @@ class Scan<T> {
   private readonly seen = { keys: 0, keyBytes: 0, smallBytes: 0 };
 
   constructor(
-    private readonly machine: Machine,
+    private readonly kv: Kv,
     private readonly database: number,
     private readonly keys: number,
     private readonly labelOf: LabelOf<T>,
@@ -139,7 +137,7 @@ class Scan<T> {
           memoryBytes,
         });
     };
-    const next = this.machine.sweep?.(this.cursor as number, item, visit) ?? 0;
+    const next = this.kv.sweep(this.cursor as number, item, visit);
     this.cursor = next !== 0 && databaseOfCursor(next) === database ? next : null;
   }
 }

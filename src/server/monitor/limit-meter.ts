@@ -18,7 +18,7 @@ import {
   STEPS_PER_WINDOW,
   tooLargeBytes,
 } from '../../cluster/coordinator/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Kv } from '../../shard/kv/index.js';
 import type { Host } from '../../replication/host/index.js';
 import { SHARD_BYTES_MAX } from '../../shard/store/index.js';
@@ -41,7 +41,7 @@ const INCIDENT_RATIO = 3 / 4;
 
 export interface LimitMeterDeps {
   readonly nodeId: NodeId;
-  readonly host: Pick<Host, 'all'>;
+  readonly host: Pick<Host, 'shards'>;
   readonly view: Pick<ClusterView, 'state'>;
   readonly metrics: MetricsRegistry;
   readonly memory: Pick<Memory, 'ownLimits'>;
@@ -60,7 +60,10 @@ interface History {
 
 export class LimitMeter {
   private readonly trends = new Map<string, History>();
-  private readonly samples = new WeakMap<Replica, { readonly dueMs: MonoMs; readonly slots: LargeSlot[] }>();
+  private readonly samples = new WeakMap<
+    ShardReplica,
+    { readonly dueMs: MonoMs; readonly slots: LargeSlot[] }
+  >();
   private measuredAtMs: MonoMs = -Infinity;
   /** How much more data that can't be evicted this node had room for, at the last measurement. */
   private freeBytes = Infinity;
@@ -130,7 +133,7 @@ export class LimitMeter {
     const shardCount = view.state.shards.filter(hasSlots).length;
     const unsplit: Reading[] = [];
     let [charge, bytes, items] = [0, 0, 0];
-    for (const replica of host.all()) {
+    for (const replica of host.shards()) {
       const own = memoryOf(replica);
       if (own === undefined || own.charge === 0) continue;
       const { group: shard } = replica;
@@ -162,7 +165,7 @@ export class LimitMeter {
   }
 
   private readSlots(): Reading[] {
-    return [...this.deps.host.all()].flatMap((replica) =>
+    return [...this.deps.host.shards()].flatMap((replica) =>
       (this.samples.get(replica)?.slots ?? []).flatMap(({ bytes: used, ...large }) => {
         const own = memoryOf(replica);
         if (own === undefined || !hasSlot(own.ownership, large.slot)) return [];
@@ -180,17 +183,17 @@ export class LimitMeter {
   /** Sampling a shard takes a few milliseconds, so each poll samples only the one that has waited longest. */
   private sampleNextShard(nowMs: MonoMs): void {
     const { loadWindowMs, splitBytes, evictionPolicy } = clusterSettingsOf(this.deps.view.state);
-    const dueMsOf = (replica: Replica): MonoMs => this.samples.get(replica)?.dueMs ?? 0;
-    const due = [...this.deps.host.all()].filter((replica) => dueMsOf(replica) <= nowMs);
+    const dueMsOf = (replica: ShardReplica): MonoMs => this.samples.get(replica)?.dueMs ?? 0;
+    const due = [...this.deps.host.shards()].filter((replica) => dueMsOf(replica) <= nowMs);
     for (const replica of due.sort((a, b) => dueMsOf(a) - dueMsOf(b))) {
       const own = memoryOf(replica);
       if (own === undefined) continue;
       // The sample would attribute the memory of keys that are moving in or out to the shard's own slots.
-      if (partsOfCharge(replica.machine, evictionPolicy).orphanedBytes > 0) continue;
+      if (partsOfCharge(replica.kv, evictionPolicy).orphanedBytes > 0) continue;
       const bytesMin = Math.max(splitBytes * SPREAD_BYTES_RATIO, own.charge * SLOT_RATIO_MIN);
       const bytesMax = own.charge < bytesMin ? 0 : this.unevictableBytes(replica, own);
       const isSampled = bytesMax >= bytesMin;
-      const found = isSampled ? findLargeSlots(replica.machine, own.ownership.placements, bytesMin) : [];
+      const found = isSampled ? findLargeSlots(replica.kv, own.ownership.placements, bytesMin) : [];
       const slots = found.map((large) => ({ ...large, bytes: Math.min(large.bytes, bytesMax) }));
       for (const { slot, bytes } of slots)
         this.record(nameOfSlot(slot), bytes, this.slotBytesMax(bytes), nowMs);
@@ -201,9 +204,9 @@ export class LimitMeter {
   }
 
   /** Evictable keys make room for new writes, so they never cause a write to be rejected. */
-  private unevictableBytes({ machine }: Replica, { charge }: Kv): number {
+  private unevictableBytes({ kv }: ShardReplica, { charge }: Kv): number {
     const { evictableBytes, orphanedBytes } = partsOfCharge(
-      machine,
+      kv,
       clusterSettingsOf(this.deps.view.state).evictionPolicy,
     );
     return Math.max(0, charge - evictableBytes - orphanedBytes);
@@ -215,6 +218,6 @@ function nameOfSlot(slot: Slot): string {
   return `slot ${slot}`;
 }
 
-function memoryOf({ machine, halt }: Replica): Kv | undefined {
-  return halt === null ? machine.memory : undefined;
+function memoryOf({ kv, halt }: ShardReplica): Kv | undefined {
+  return halt === null ? kv : undefined;
 }

@@ -18,7 +18,7 @@ import type { LoadSample, Logger, NodeLoadRequest, NodePorts } from '../../found
 import type { NodeService, Replied } from '../../cluster/membership/index.js';
 
 export interface LoadHistoryDeps extends Pick<NodePorts, 'metrics' | 'renderMetrics' | 'readProcess'> {
-  readonly host: Pick<Host, 'nodeId' | 'replica'>;
+  readonly host: Pick<Host, 'nodeId' | 'shard'>;
   readonly leaderOf: (group: GroupId) => NodeId;
 }
 
@@ -62,7 +62,7 @@ export class LoadHistory implements NodeService {
     const metrics = new Readings(this.deps.metrics.list());
     // Unlike `cache_items`, this leaves out the copies that a slot migration makes.
     const keysOf = (shard: GroupId): number =>
-      (host.replica(shard)?.machine.databaseStats?.() ?? []).reduce((sum, { items }) => sum + items, 0);
+      (host.shard(shard)?.kv.databaseStats() ?? []).reduce((sum, { items }) => sum + items, 0);
     const load = {
       samples: newestSamples(this.samples, samples, Math.max(1, merge)),
       shards: metrics

@@ -216,9 +216,9 @@ export class Monitor implements NodeService {
    */
   slotUsage(group: GroupId, reply: Replied<'slotUsage'>): void {
     const { host, view } = this.deps;
-    const replica = host.replica(group);
+    const replica = host.shard(group);
     if (replica?.serves !== true) return reply(noLeaderOf(group), null);
-    const slots = estimateSlotSizes(replica.machine, view.map.placements);
+    const slots = estimateSlotSizes(replica.kv, view.map.placements);
     const [links, neededSlots] = [linksOf(replica), neededSlotsOf(replica)];
     reply(null, { slots, slotUses: this.figures.slotUses(), links, neededSlots });
   }

@@ -1,5 +1,5 @@
 /** Judges whether a memory limit leaves room for the next write, whose size nobody knows (docs/decisions/0177-one-verdict.md). */
-import type { Machine } from '../../replication/group/index.js';
+import type { Kv } from '../../shard/kv/index.js';
 import { chargeOf, chargeOfItem, Item } from '../../shard/store/index.js';
 
 const SMALLEST_WRITE_BYTES = chargeOf(1, 1);
@@ -33,7 +33,7 @@ export function lacksRoom(room: Room, findWrites: () => readonly number[]): bool
 }
 
 /** For each of the room's keys that a bounded search finds, the size of a write like the one that made it. */
-export function findWriteSizes(machine: Machine, room: Room, isInRoom: (item: Item) => boolean): number[] {
+export function findWriteSizes(kv: Kv, room: Room, isInRoom: (item: Item) => boolean): number[] {
   const item = new Item();
   const sizes: number[] = [];
   let [cursor, searched] = [0, 0];
@@ -42,7 +42,7 @@ export function findWriteSizes(machine: Machine, room: Room, isInRoom: (item: It
     // A large collection grows by small writes.
     if (isInRoom(item)) sizes.push(item.forest === null ? chargeOfItem(item) : SMALLEST_WRITE_BYTES);
   };
-  do cursor = machine.sweep?.(cursor, item, visit) ?? 0;
+  do cursor = kv.sweep(cursor, item, visit);
   while (cursor !== 0 && sizes.length < room.keys && searched < SEARCHED_KEYS_MAX);
   return sizes;
 }

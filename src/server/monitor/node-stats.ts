@@ -155,7 +155,7 @@ const EMPTY_CLIENT_FIELDS = {
 const RETENTION_SETTING = /^(memory\.|eviction\.|rule:)/;
 
 export interface KeySamplingDeps {
-  readonly host: Pick<Host, 'all'>;
+  readonly host: Pick<Host, 'shards'>;
   readonly view: Pick<ClusterView, 'state'>;
   readonly clock: Clock;
 }
@@ -182,10 +182,10 @@ export class KeySampling {
   poll(): void {
     const { sampler, isOn } = this;
     let [items, charge] = [0, 0];
-    for (const { machine } of this.deps.host.all()) {
-      machine.setSampler?.(isOn ? sampler : null);
-      items += machine.memory?.itemCount ?? 0;
-      charge += machine.memory?.charge ?? 0;
+    for (const { kv } of this.deps.host.shards()) {
+      kv.setSampler(isOn ? sampler : null);
+      items += kv.itemCount;
+      charge += kv.charge;
     }
     if (!isOn) sampler.clear();
     sampler.advance(Math.floor(this.deps.clock.wallMs()), items, charge);

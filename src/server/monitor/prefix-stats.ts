@@ -14,7 +14,7 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../foundation/base/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import { PREFIXES_MAX, prefixOfKey } from '../../shard/kv/index.js';
 import type { MetaState } from '../../cluster/meta/index.js';
@@ -38,7 +38,7 @@ type Row = Pick<PrefixStats, 'prefix'> & Partial<PrefixStats>;
 type Sums = Map<string, PrefixStats>;
 
 export interface PrefixMeterDeps {
-  readonly host: Pick<Host, 'all'>;
+  readonly host: Pick<Host, 'shards'>;
   readonly view: Pick<ClusterView, 'state'>;
   readonly clock: Clock;
   readonly metrics: MetricsRegistry;
@@ -50,7 +50,7 @@ export class PrefixMeter {
    * private.
    */
   private readonly exported = new Map<string, { readonly reads: Counter; readonly hits: Counter }>();
-  private readonly samples = new WeakMap<Replica, { readonly untilMs: MonoMs; readonly sizes: Sums }>();
+  private readonly samples = new WeakMap<ShardReplica, { readonly untilMs: MonoMs; readonly sizes: Sums }>();
 
   constructor(
     private readonly deps: PrefixMeterDeps,
@@ -65,9 +65,7 @@ export class PrefixMeter {
     const sizeGauge = (name: string, help: string, field: 'keys' | 'memoryBytes'): void =>
       deps.metrics.gauge(name, help, () => {
         if (this.exported.size === 0) return [];
-        const led = [...deps.host.all()].filter(
-          ({ serves, machine }) => serves && machine.sweep !== undefined,
-        );
+        const led = [...deps.host.shards()].filter(({ serves }) => serves);
         const sizes = this.sizesIn(led);
         return [...this.exported.keys()].map((prefix) => ({
           labels: { prefix },
@@ -114,7 +112,7 @@ export class PrefixMeter {
   report(shards: readonly GroupId[]): PrefixesResponse {
     const { sampler, isOn } = this.sampling;
     const wanted = new Set(shards);
-    const replicas = [...this.deps.host.all()].filter(
+    const replicas = [...this.deps.host.shards()].filter(
       ({ group, isInstalling }) => wanted.has(group) && !isInstalling,
     );
     return {
@@ -129,13 +127,13 @@ export class PrefixMeter {
     };
   }
 
-  private sizesIn(replicas: readonly Replica[]): Sums[] {
+  private sizesIn(replicas: readonly ShardReplica[]): Sums[] {
     const nowMs = this.deps.clock.monoMs();
     return replicas.map((replica) => {
       const kept = this.samples.get(replica);
       if (kept !== undefined && nowMs < kept.untilMs) return kept.sizes;
       const { huge, sampled, unexplainedBytes } = sampleKeySizes(
-        replica.machine,
+        replica.kv,
         SAMPLE_KEYS_MAX / replicas.length,
         ({ keyBytes, keyStart, keyEnd }) => copyBytes(prefixOfKey(keyBytes.subarray(keyStart, keyEnd))),
         SEARCHED_KEYS_MAX / replicas.length,

@@ -25,7 +25,7 @@ import {
   tooLargeBytes,
 } from '../../cluster/coordinator/index.js';
 import type { Dispatcher } from '../gateway/index.js';
-import type { Replica } from '../../replication/group/index.js';
+import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import { encodeAddLinks, type KeySampler } from '../../shard/kv/index.js';
 import type { Clock, ShardUsage, SplitPoint } from '../../foundation/ports/index.js';
@@ -34,7 +34,7 @@ import type { ClusterView } from '../../cluster/membership/index.js';
 import { estimateSlotSizes } from './slot-sizes.js';
 
 export interface ShardUsageDeps {
-  readonly host: Pick<Host, 'all'>;
+  readonly host: Pick<Host, 'shards'>;
   readonly view: Pick<ClusterView, 'state' | 'map'>;
   readonly dispatcher: Pick<Dispatcher, 'askShard'>;
   readonly clock: Clock;
@@ -52,7 +52,7 @@ interface Tenure {
 }
 
 export class ShardMeter {
-  private readonly tenures = new WeakMap<Replica, Tenure>();
+  private readonly tenures = new WeakMap<ShardReplica, Tenure>();
   /** Per-slot access counts for each step in the last window, oldest first. */
   private readonly steps: SlotWeights[] = [];
   private stepBeganMs: MonoMs | null = null;
@@ -66,7 +66,7 @@ export class ShardMeter {
       'Shards led by this node that are approaching the size limit: they hold twice `shards.splitBytes` or 2.5 GiB, whichever is less',
       () => {
         const bytesMin = tooLargeBytes(this.settings);
-        return this.led().filter(({ machine }) => (machine.memory?.charge ?? 0) >= bytesMin).length;
+        return this.led().filter(({ kv }) => kv.charge >= bytesMin).length;
       },
     );
   }
@@ -75,9 +75,8 @@ export class ShardMeter {
     const { loadWindowMs, splitBytes, splitsAutomatically } = this.settings;
     const sampledBytesMin = splitBytes * (splitsAutomatically ? SPREAD_BYTES_RATIO : 1);
     let hasSampled = false;
-    for (const replica of this.deps.host.all()) {
-      const { memory } = replica.machine;
-      if (memory === undefined) continue;
+    for (const replica of this.deps.host.shards()) {
+      const { kv } = replica;
       this.sendReadLinks(replica);
       let tenure = this.tenures.get(replica);
       if (!replica.serves) {
@@ -87,13 +86,13 @@ export class ShardMeter {
       if (tenure === undefined)
         this.tenures.set(replica, (tenure = { sinceMs: nowMs, load: null, sizes: null }));
       const { sizes } = tenure;
-      const isDue = sizes?.range !== memory.ownership || nowMs - sizes.atMs >= loadWindowMs;
-      if (memory.charge < sampledBytesMin) tenure.sizes = null;
+      const isDue = sizes?.range !== kv.ownership || nowMs - sizes.atMs >= loadWindowMs;
+      if (kv.charge < sampledBytesMin) tenure.sizes = null;
       // Sampling a shard takes a few milliseconds, so each poll samples only one.
       else if (isDue && !hasSampled) {
         hasSampled = true;
-        const range = memory.ownership;
-        const slots = estimateSlotSizes(replica.machine, range.placements);
+        const range = kv.ownership;
+        const slots = estimateSlotSizes(replica.kv, range.placements);
         const point = splitPointOf(range, new Map(slots.map(({ slot, memoryBytes }) => [slot, memoryBytes])));
         tenure.sizes = { atMs: nowMs, range, point };
       }
@@ -105,16 +104,16 @@ export class ShardMeter {
   usage(): ShardUsage[] {
     const { samplesKeys, splitLoad } = this.settings;
     return this.led().flatMap((replica) => {
-      const { memory } = replica.machine;
-      if (memory === undefined || !hasSlots(memory.ownership)) return [];
-      const { ownership } = memory;
+      const { kv } = replica;
+      if (!hasSlots(kv.ownership)) return [];
+      const { ownership } = kv;
       const tenure = this.tenures.get(replica);
       const load = samplesKeys ? (tenure?.load ?? null) : null;
       return {
         shard: replica.group,
         firstSlot: ownership.firstSlot,
         lastSlot: ownership.lastSlot,
-        bytes: memory.charge,
+        bytes: kv.charge,
         isMeasured: load !== null,
         load: load ?? 0,
         byLoad:
@@ -155,14 +154,14 @@ export class ShardMeter {
    * log, so this sends a separate command to record the links that reads have found. If the command fails, the next
    * such read finds the links again.
    */
-  private sendReadLinks({ group, machine }: Replica): void {
-    const links = machine.memory?.takeReadLinks() ?? null;
+  private sendReadLinks({ group, kv }: ShardReplica): void {
+    const links = kv.takeReadLinks() ?? null;
     if (links !== null) this.addLinks(group, links);
   }
 
   /** A link has parts of key names, which erasure can't remove while it is stored. Any `addLinks` drops the expired ones. */
-  private dropExpiredLinks(replica: Replica): void {
-    const links = replica.machine.memory?.links ?? [];
+  private dropExpiredLinks(replica: ShardReplica): void {
+    const links = replica.kv.links;
     if (recentLinks(links, replica.logTimeMs()).length < links.length) this.addLinks(replica.group, []);
   }
 
@@ -172,8 +171,8 @@ export class ShardMeter {
     this.deps.dispatcher.askShard(group, w.view(), () => undefined);
   }
 
-  private led(): Replica[] {
-    return [...this.deps.host.all()].filter((replica) => replica.serves);
+  private led(): ShardReplica[] {
+    return [...this.deps.host.shards()].filter((replica) => replica.serves);
   }
 
   private get settings(): ClusterSettings {
@@ -185,21 +184,18 @@ export class ShardMeter {
  * A shard's key links that haven't expired. The shard itself expires links by the timestamps of its log entries, which
  * don't advance while it is idle. This function therefore checks each link's age against the log clock.
  */
-export function linksOf(replica: Replica): ShardUsage['links'] {
-  const { memory } = replica.machine;
-  return memory === undefined
-    ? []
-    : activeLinks(memory.links, memory.ownership.placements, replica.logTimeMs());
+export function linksOf(replica: ShardReplica): ShardUsage['links'] {
+  const { kv } = replica;
+  return activeLinks(kv.links, kv.ownership.placements, replica.logTimeMs());
 }
 
 /** The slots of the placements that the shard's requests have recently needed. */
-export function neededSlotsOf(replica: Replica): Slot[] {
-  const { memory } = replica.machine;
-  if (memory === undefined) return [];
-  const { placements } = memory.ownership;
+export function neededSlotsOf(replica: ShardReplica): Slot[] {
+  const { kv } = replica;
+  const { placements } = kv.ownership;
   const slotsOf = (link: LinkedKeys): Slot[] =>
     keysToPlace(link, link.isPlaced ? NO_PLACEMENTS : placements).flatMap(
       (keys) => (placements.findWider(keys) ?? placements.find(keys))?.slot ?? [],
     );
-  return [...new Set(recentLinks(memory.links, replica.logTimeMs()).flatMap(slotsOf))];
+  return [...new Set(recentLinks(kv.links, replica.logTimeMs()).flatMap(slotsOf))];
 }

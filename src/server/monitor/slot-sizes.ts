@@ -7,15 +7,15 @@ import {
   type PlacedKeys,
   type Slot,
 } from '../../foundation/base/index.js';
-import type { Machine } from '../../replication/group/index.js';
+import type { Kv } from '../../shard/kv/index.js';
 import type { SlotSize } from '../../foundation/ports/index.js';
 import { sampleKeySizes, spreadOverSample } from './key-sizes.js';
 
 /** A sample of this size takes a few milliseconds. */
 const SAMPLE_KEYS_MAX = 4096;
 
-export function estimateSlotSizes(machine: Machine, placements: KeyPlacements): SlotSize[] {
-  const sampled = sampleKeySizes(machine, SAMPLE_KEYS_MAX, (item, database) =>
+export function estimateSlotSizes(kv: Kv, placements: KeyPlacements): SlotSize[] {
+  const sampled = sampleKeySizes(kv, SAMPLE_KEYS_MAX, (item, database) =>
     placements.slotOf(database, item.keyBytes, item.keyStart, item.keyEnd),
   );
   const sizes: { slot: Slot; keys: number; memoryBytes: number }[] = [];
@@ -39,9 +39,9 @@ export interface LargeSlot extends PlacedKeys {
   readonly bytes: number;
 }
 
-export function findLargeSlots(machine: Machine, placements: KeyPlacements, bytesMin: number): LargeSlot[] {
+export function findLargeSlots(kv: Kv, placements: KeyPlacements, bytesMin: number): LargeSlot[] {
   const sampled = sampleKeySizes(
-    machine,
+    kv,
     SAMPLE_KEYS_MAX,
     ({ keyBytes, keyStart, keyEnd }, database) =>
       placements.match(database, keyBytes, keyStart, keyEnd) ?? slotOfKey(keyBytes, keyStart, keyEnd),

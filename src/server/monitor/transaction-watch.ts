@@ -35,7 +35,7 @@ const PREFIX = /^\w[\w.@/-]{0,46}:/;
 
 export interface TransactionWatchDeps {
   readonly nodeId: NodeId;
-  readonly host: Pick<Host, 'all'>;
+  readonly host: Pick<Host, 'shards'>;
   readonly dispatcher: Pick<Dispatcher, 'transactions'>;
   readonly clock: Clock;
   readonly metrics: MetricsRegistry;
@@ -61,10 +61,7 @@ export class TransactionWatch {
     const { metrics, dispatcher, host, clock } = deps;
     this.periods = [periodFrom(clock.monoMs())];
     const sumOf = (count: (transactions: ShardTransactions) => number) => (): number =>
-      [...host.all()].reduce(
-        (sum, { machine }) => sum + (machine.transactions ? count(machine.transactions) : 0),
-        0,
-      );
+      [...host.shards()].reduce((sum, { kv }) => sum + count(kv.transactions), 0);
     metrics.gaugeValue(
       'cross_shard_prepared',
       'Prepared parts of cross-shard transactions that hold locks, over all replicas on this node',
@@ -84,7 +81,7 @@ export class TransactionWatch {
 
   poll(nowMs: MonoMs): void {
     if (nowMs - this.periods[0].sinceMs >= PERIOD_MS) this.periods = [periodFrom(nowMs), this.periods[0]];
-    for (const { group, locks } of this.deps.host.all()) {
+    for (const { group, locks } of this.deps.host.shards()) {
       const sample = locks.takeConflicts();
       if (sample !== null) this.count(group, sample.keys, sample.count);
     }

@@ -1,6 +1,6 @@
 /** A node's interface: what it is created from, and the methods that its owner can call. */
 import type { GroupId, VersionRange } from '../../foundation/base/index.js';
-import type { ChangeSubscriptions } from '../../replication/group/index.js';
+import type { ChangeSubscriptions } from '../../replication/shard-replica/index.js';
 import type { createKv } from '../../shard/kv/index.js';
 import type { createRaft } from '../../replication/raft/index.js';
 import type { Privacy } from '../admin/index.js';

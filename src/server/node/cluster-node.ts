@@ -27,6 +27,7 @@ import {
 import { createGateway, ResultSources, type Dispatcher, type ForwardServer } from '../gateway/index.js';
 import { createBus, type ShardMessages } from '../../cluster/bus/index.js';
 import { Host } from '../../replication/host/index.js';
+import { ShardReplica } from '../../replication/shard-replica/index.js';
 import { type CompiledScripts, KeyObservers } from '../../shard/kv/index.js';
 import {
   groupOn,
@@ -223,7 +224,7 @@ export class ClusterNode {
       peers: { send: (to, channel, frame) => !this.isLoading && peers.send(to, channel, frame) },
       directory,
       nodes: () => book.nodes(),
-      replicas: () => host.all(),
+      replicas: () => host.shards(),
       witnesses: () =>
         view.state.metaGroup.replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node),
     });
@@ -352,8 +353,8 @@ export class ClusterNode {
         admin.isRestoring() || clusterSettingsOf(view.state).readOnly !== null
           ? []
           : gateway.shards().filter(({ shard }) => {
-              const replica = host.replica(shard);
-              return replica?.serves === true && replica.machine.memory?.hasProtectedTags === true;
+              const replica = host.shard(shard);
+              return replica?.serves === true && replica.kv.hasProtectedTags;
             }),
     });
     const respListeners = settings.resp.map(({ address, routing: mode, auth }) => ({
@@ -475,7 +476,10 @@ export class ClusterNode {
       evictsLeaders: (node) => view.map.node(node)?.state === 'draining' || view.isUnreachable(node),
       isOutsideLeaderZones: (node) => view.isOutsideLeaderZones(node),
       onRoleChange: (replica, change) => {
-        for (const service of this.services) service.onRole?.(replica, change);
+        for (const service of this.services) {
+          service.onRole?.(replica, change);
+          if (replica instanceof ShardReplica) service.onShardRole?.(replica);
+        }
       },
       onConfiguration: (replica) => {
         for (const service of this.services) service.onConfiguration?.(replica);

@@ -24,7 +24,7 @@ import {
   type NodeId,
   type VersionRange,
 } from '../../foundation/base/index.js';
-import type { ChangeSubscriptions } from '../../replication/group/index.js';
+import type { ChangeSubscriptions } from '../../replication/shard-replica/index.js';
 import { CompiledScripts, createKv, ScriptRunner } from '../../shard/kv/index.js';
 import type { MetaState } from '../../cluster/meta/index.js';
 import type {
@@ -307,7 +307,7 @@ class QuorateNode implements Node {
   }
 
   feed(group: GroupId): ChangeSubscriptions | null {
-    return this.clusterNode?.host.replica(group)?.feed ?? null;
+    return this.clusterNode?.host.shard(group)?.feed ?? null;
   }
 
   private isReady(): boolean {

@@ -1,6 +1,7 @@
 /** A node's status, for `quorate status`, `/readyz` and the simulator. */
 import { META_GROUP, type NodeId } from '../../foundation/base/index.js';
 import type { Replica } from '../../replication/group/index.js';
+import { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { ControlMethods } from '../../foundation/ports/index.js';
 import type { NodeSettings, RuleReport } from '../../foundation/settings/index.js';
 import type { NodeStatus, ReplicaStatus } from '../../cluster/membership/index.js';
@@ -65,7 +66,8 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
       configuration: replica.configuration,
       quiesced: replica.raft.quiesced,
       ownership: ownershipIn(replica),
-      clusterVersion: replica.machine.clusterVersion ?? clusterNode.view.state.clusterVersion,
+      clusterVersion:
+        clusterNode.host.shard(replica.group)?.kv.clusterVersion ?? clusterNode.view.state.clusterVersion,
     })),
     openPlans: clusterNode.admin.coordination.openPlans,
     snapshotsInstalled: replicas.reduce((sum, replica) => sum + replica.snapshotsInstalled, 0),
@@ -75,9 +77,9 @@ export function clusterNodeStatus(clusterNode: ClusterNode): NodeStatus {
   };
 }
 
-function ownershipIn({ machine: { memory }, halt }: Replica): ReplicaStatus['ownership'] {
-  if (memory === undefined || halt !== null) return undefined;
-  const { epoch, firstSlot, lastSlot } = memory.ownership;
+function ownershipIn(replica: Replica): ReplicaStatus['ownership'] {
+  if (!(replica instanceof ShardReplica) || replica.halt !== null) return undefined;
+  const { epoch, firstSlot, lastSlot } = replica.kv.ownership;
   return { epoch, firstSlot, lastSlot };
 }
 
@@ -157,7 +159,8 @@ function coordinatorOf(clusterNode: ClusterNode): NodeId {
   return leader === host.nodeId && host.replica(META_GROUP)?.raft.role !== 'leader' ? 0 : leader;
 }
 
-function transactionsIn({ machine: { transactions } }: Replica): ReplicaStatus['transactions'] {
-  if (transactions?.isUsed !== true) return undefined;
-  return { prepared: transactions.prepared.size, commits: transactions.commits.size };
+function transactionsIn(replica: Replica): ReplicaStatus['transactions'] {
+  if (!(replica instanceof ShardReplica) || !replica.kv.transactions.isUsed) return undefined;
+  const { prepared, commits } = replica.kv.transactions;
+  return { prepared: prepared.size, commits: commits.size };
 }

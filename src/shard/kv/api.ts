@@ -21,7 +21,7 @@ import type {
   Item,
   ItemRef,
 } from '../store/index.js';
-import type { MessageListener } from '../protocol/index.js';
+import type { MessageListener, ReadStatus } from '../protocol/index.js';
 import type { ChangeFeed, FeedLimits } from './feed/feed.js';
 import type { ValueLengths } from './commands/growth.js';
 import type { DatabaseStats } from './state/databases.js';
@@ -87,9 +87,6 @@ export interface KvOptions {
   readonly skippedIn?: (index: LogIndex, term: Term) => readonly number[];
 }
 
-/** `needs_time`: see `Kv.read`. `paused`: call `continueRead`, with the command and `out` unchanged. */
-export type ReadStatus = 'done' | 'needs_time' | 'paused';
-
 /** Counts for metrics. */
 export interface KvStats {
   /** Items in both tiers. */
@@ -107,9 +104,6 @@ export interface KvStats {
 }
 
 export interface Kv extends StateMachine, ValueLengths {
-  readonly isApplying: boolean;
-  readonly isPaused: boolean;
-  continueApply(): void;
   /** The bytes that a paused request or read has allocated, or 0 if nothing is paused. */
   readonly requestMemoryBytes: number;
   /** The position of the running request within its entry, or -1 if no request is being applied. */
@@ -160,6 +154,13 @@ export interface Kv extends StateMachine, ValueLengths {
   readonly followerReads: FollowerReads;
   /** Called at the leader with what a follower has sent. */
   countFollowerReads(report: ReadReport, nowMs: number): void;
+  /**
+   * The locks (`lockOf`) of the keys that the read `bytes[start, end)` uses, or null if it may use any key. The result is
+   * valid until the next call.
+   */
+  keysOfRead(bytes: Uint8Array, start: number, end: number): readonly number[] | null;
+  /** See requests/changed-keys.ts. */
+  visitChangedKeys(entry: Uint8Array, visit: (lock: number) => void): boolean;
   /** Continues the paused read. Another read, or `apply`, cancels it. */
   continueRead(): ReadStatus;
   /** Drops the paused read, if there is one. */
@@ -174,11 +175,6 @@ export interface Kv extends StateMachine, ValueLengths {
   /** A lower bound for the next expiry, in milliseconds of log time. Infinity if no item has an expiry. */
   nextDueMs(): number;
 
-  /**
-   * Refers to this `Kv` itself. The code that admits writes reads the memory figures through this property, to keep the
-   * shard within its budget.
-   */
-  readonly memory: Kv;
   /** Memory of the table and the evictor. */
   readonly memoryBytes: number;
   /**

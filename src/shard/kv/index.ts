@@ -1,5 +1,5 @@
 /** One shard's state machine: commands, state, transactions, sessions and rules. */
-export type { Kv, KvOptions, KvStats, ReadStatus } from './api.js';
+export type { Kv, KvOptions, KvStats } from './api.js';
 export type { ResultSource, StreamOpener } from './result-source.js';
 export { createKv } from './kv.js';
 export {

@@ -36,7 +36,9 @@ import type {
   SnapshotSource,
   StateRehash,
 } from '../../foundation/ports/index.js';
-import type { Kv, KvStats, KvOptions, ReadStatus } from './api.js';
+import type { Kv, KvStats, KvOptions } from './api.js';
+import { visitChangedKeys } from './requests/changed-keys.js';
+import { Footprint } from './transactions/footprint.js';
 import {
   chargeOfItem,
   createEvictor,
@@ -66,6 +68,7 @@ import {
   SessionKind,
   Tag,
   type MessageListener,
+  type ReadStatus,
 } from '../protocol/index.js';
 import { addsNothing, mayWriteToDisk } from './requests/admission.js';
 import { realGrowthOf, type RealGrowth } from './requests/trial-run.js';
@@ -130,6 +133,8 @@ interface RunningEntry {
   /** The shard's rules before the entry. */
   readonly rules: ShardRules;
 }
+
+const footprint = new Footprint();
 
 class ShardKv implements Kv, LocalState {
   state: ShardState;
@@ -496,10 +501,6 @@ class ShardKv implements Kv, LocalState {
     return writeSteps;
   }
 
-  get memory(): Kv {
-    return this;
-  }
-
   get memoryBytes(): number {
     const { databases, evictor, rules, scripts, idleTimes } = this.state;
     return (
@@ -624,6 +625,15 @@ class ShardKv implements Kv, LocalState {
 
   hash(bytes: Uint8Array, start: number, end: number): number {
     return this.state.hash(bytes, start, end);
+  }
+
+  keysOfRead(bytes: Uint8Array, start: number, end: number): readonly number[] | null {
+    const { isWholeShard, isUncertain, locks } = footprint.read(this, bytes, start, end);
+    return isWholeShard || isUncertain ? null : locks;
+  }
+
+  visitChangedKeys(entry: Uint8Array, visit: (lock: number) => void): boolean {
+    return visitChangedKeys(this, entry, visit);
   }
 
   get rules(): ShardRules {

@@ -514,3 +514,6 @@ export function hasTaken(bytes: Uint8Array, start: number): boolean {
   const tag = bytes[start];
   return tag !== Tag.nil && tag !== Tag.nullArray && tag !== Tag.error && tag !== Tag.failed;
 }
+
+/** How far a read has got. `needs_time`: see `Kv.read`. `paused`: call `continueRead`, with the command and `out` unchanged. */
+export type ReadStatus = 'done' | 'needs_time' | 'paused';

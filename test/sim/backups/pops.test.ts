@@ -1,7 +1,7 @@
 /** A backup contains the popped elements that its cluster may still redeliver (docs/decisions/0126-state-in-copies.md). */
 import { expect, test } from 'vitest';
 
-import { REDELIVER_AFTER_MS } from '../../../src/replication/group/writes/redelivery.js';
+import { REDELIVER_AFTER_MS } from '../../../src/replication/shard-replica/background/redelivery.js';
 import { askRedis } from '../clients/resp-call.js';
 import { popWithoutReading, UNREAD } from '../clients/unread-pops.js';
 import { merging } from '../slot-migrations/requests.js';

@@ -7,7 +7,7 @@
  * Readers run between events, outside the loop, so they don't affect the run.
  */
 import { must, type GroupId, type Prng } from '../../../src/foundation/base/index.js';
-import type { ChangeSubscriptions } from '../../../src/replication/group/index.js';
+import type { ChangeSubscriptions } from '../../../src/replication/shard-replica/index.js';
 import type { Node } from '../../../src/server/node/api.js';
 import { FeedViolation } from '../../../chaos/clients/feed-copy.js';
 import { FeedFollower } from '../../support/clients/feed-follower.js';

@@ -29,7 +29,7 @@ export const FEED_MUTANTS: readonly Mutant[] = [
     rule: 'a reader at the end of the feed is woken when there are new events',
     arena: { kind: 'node', faults: ['transfer', 'crash'] },
     file: 'src/replication/group/entry-applier.ts',
-    find: '      feed.afterSlice();\n',
+    find: '      this.deps.onProgress();\n',
     replace: '',
   },
 ];

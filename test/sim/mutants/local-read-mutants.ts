@@ -110,16 +110,23 @@ const WAITING_MUTANTS: readonly Mutant[] = [
     rule: "a follower's read of the whole shard waits for every entry",
     arena: arenaOf('unappliedWrites'),
     file: UNAPPLIED,
-    find: 'if (isWholeShard || isUncertain || locks.length === 0) return true;',
-    replace: 'if (isUncertain) return true;',
+    find: 'if (locks === null || locks.length === 0) return true;',
+    replace: 'if (locks === null) return true;',
+    without: [
+      {
+        file: 'src/shard/kv/kv.ts',
+        find: 'isWholeShard || isUncertain ? null',
+        replace: 'isUncertain ? null',
+      },
+    ],
   },
   {
     name: 'script-read-passes-entries',
     rule: "a follower's read that may use unnamed keys waits for every entry",
     arena: arenaOf('unappliedWrites'),
-    file: UNAPPLIED,
-    find: 'isWholeShard || isUncertain || ',
-    replace: 'isWholeShard || ',
+    file: 'src/shard/kv/kv.ts',
+    find: 'isWholeShard || isUncertain ? null',
+    replace: 'isWholeShard ? null',
   },
   {
     name: 'diverged-log-examined',

@@ -6,7 +6,7 @@ function scenario(name: keyof typeof WAIT_SCENARIOS): ArenaOptions {
   return { kind: 'transaction', scenario: name };
 }
 
-const ADMISSION = 'src/replication/group/writes/write-admission.ts';
+const ADMISSION = 'src/replication/shard-replica/memory/write-admission.ts';
 
 export const WAIT_MUTANTS: readonly Mutant[] = [
   {
@@ -45,7 +45,7 @@ export const WAIT_MUTANTS: readonly Mutant[] = [
     name: 'lock-wait-is-fixed',
     rule: "the wait for a lock follows the request's timeout",
     arena: scenario('lockWaitFollowsTimeout'),
-    file: 'src/replication/group/lock-queue.ts',
+    file: 'src/replication/shard-replica/lock-queue.ts',
     find: 'sink.deadlineOf?.(token) ?? ',
     replace: '',
   },

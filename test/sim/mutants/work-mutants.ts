@@ -59,8 +59,8 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     rule: 'checkpoints are taken only between entries',
     arena: hostile('crash', 'long_crash'),
     file: 'src/replication/group/entry-applier.ts',
-    find: '    if (replica.machine.isPaused === true) return;\n',
-    replace: '    if (replica.machine.isPaused === true) return checkpoints.start();\n',
+    find: '    if (replica.machine.isPaused) return;\n',
+    replace: '    if (replica.machine.isPaused) return checkpoints.start();\n',
     without: [
       BETWEEN_ENTRIES_ASSERTION,
       {

@@ -1,7 +1,7 @@
 /** A popped element is never lost inside the cluster, whichever leader, node or client fails (docs/internals/spec.md, "Popped elements"). */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/foundation/base/index.js';
-import { REDELIVER_AFTER_MS } from '../../../src/replication/group/writes/redelivery.js';
+import { REDELIVER_AFTER_MS } from '../../../src/replication/shard-replica/background/redelivery.js';
 import type { Kv } from '../../../src/shard/kv/index.js';
 import type { LocalState } from '../../../src/shard/kv/commands/command-context.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';

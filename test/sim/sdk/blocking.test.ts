@@ -1,6 +1,6 @@
 /** Calls that wait for elements, from the SDK and over HTTP, on real nodes in simulated time. */
 import { expect, test } from 'vitest';
-import { REDELIVER_AFTER_MS } from '../../../src/replication/group/writes/redelivery.js';
+import { REDELIVER_AFTER_MS } from '../../../src/replication/shard-replica/background/redelivery.js';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
 import { HttpWorld } from '../worlds/http-world.js';

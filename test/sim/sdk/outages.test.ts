@@ -1,6 +1,6 @@
 /** Client behavior while the cluster is unavailable, on real nodes in simulated time. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { WriteAdmission } from '../../../src/replication/group/writes/write-admission.js';
+import { WriteAdmission } from '../../../src/replication/shard-replica/memory/write-admission.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
 
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'f'];

@@ -2,7 +2,7 @@
 import { expect, test } from 'vitest';
 
 import { must } from '../../../src/foundation/base/index.js';
-import { REDELIVER_AFTER_MS } from '../../../src/replication/group/writes/redelivery.js';
+import { REDELIVER_AFTER_MS } from '../../../src/replication/shard-replica/background/redelivery.js';
 import { askRedis } from '../clients/resp-call.js';
 import { encodeRequest } from '../clients/resp-replies.js';
 import type { Machine } from '../world/cluster.js';

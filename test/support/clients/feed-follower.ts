@@ -4,7 +4,11 @@
  * behind.
  */
 import { ALL_SLOTS, ByteWriter, KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
-import type { ChangeSubscriptions, FeedReader, FeedReply } from '../../../src/replication/group/index.js';
+import type {
+  ChangeSubscriptions,
+  FeedReader,
+  FeedReply,
+} from '../../../src/replication/shard-replica/index.js';
 import { createKv, type FeedPosition } from '../../../src/shard/kv/index.js';
 import type { SnapshotSource } from '../../../src/foundation/ports/index.js';
 import { FeedCopy, FeedViolation, itemsIn, type Items } from '../../../chaos/clients/feed-copy.js';

@@ -192,7 +192,7 @@ export class GatewayNode {
     this.map = shardMapOf(state);
     const host = {
       nodeId: id,
-      replica: (group: GroupId) => this.replicas.get(group) ?? null,
+      shard: (group: GroupId) => this.replicas.get(group) ?? null,
       atTurnEnd: (run: () => void) => world.timers.soon(run),
     } as unknown as Host;
     const metrics = createGatewayMetrics(this.metrics);

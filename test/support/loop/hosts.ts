@@ -2,7 +2,7 @@
  * Nodes with a real host and real replicas of some groups, connected in memory. Only the sockets and disks are fake.
  */
 import { MetricsRegistry, type GroupId } from '../../../src/foundation/base/index.js';
-import { Replica } from '../../../src/replication/group/index.js';
+import { ShardReplica } from '../../../src/replication/shard-replica/index.js';
 import { Host, type HostOptions } from '../../../src/replication/host/index.js';
 import { createKv, type Kv } from '../../../src/shard/kv/index.js';
 import { createRaft, type RaftOptions, type RoleChange } from '../../../src/replication/raft/index.js';
@@ -102,11 +102,11 @@ export class TestNode {
     voters: readonly number[],
     checkpoints: TestCheckpoints = { bytes: 1 << 30, entries: 1 << 30 },
     suspect: string | null = null,
-  ): Replica {
+  ): ShardReplica {
     const prng = this.cluster.world.prng.stream(`raft ${this.id} ${group}`);
     const machine = createKv({ hashSeed: group, valueBytesMax: 1 << 23, firstSlot: 0, lastSlot: 16383 });
     this.machines.set(group, machine);
-    const replica = new Replica({
+    const replica = new ShardReplica({
       group,
       id: this.id,
       raft: createRaft(
@@ -131,8 +131,8 @@ export class TestNode {
     return replica;
   }
 
-  replica(group: GroupId): Replica {
-    const replica = this.host.replica(group);
+  replica(group: GroupId): ShardReplica {
+    const replica = this.host.shard(group);
     if (replica === null) throw new Error(`no replica of group ${group} on node ${this.id}`);
     return replica;
   }

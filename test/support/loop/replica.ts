@@ -12,12 +12,12 @@ import { decodeBulkFrame, type BulkFrame } from '../../../src/replication/codec/
 import {
   createGroupMetrics,
   LargeRequestSlot,
-  Replica,
+  type Replica,
   SnapshotTraffic,
   type GroupMetrics,
-  type Machine,
   type ReplicaHost,
 } from '../../../src/replication/group/index.js';
+import { ShardReplica } from '../../../src/replication/shard-replica/index.js';
 import { createKv, type Kv } from '../../../src/shard/kv/index.js';
 import {
   createRaft,
@@ -178,17 +178,17 @@ export class ReplicaUnderTest {
   readonly world = new LoopWorld();
   readonly host = new ManualHost(this.world);
   readonly kv: Kv = createKv({ hashSeed: 7, valueBytesMax: 1 << 20, firstSlot: 0, lastSlot: 16383 });
-  readonly replica: Replica;
+  readonly replica: ShardReplica;
 
   constructor(
     readonly voters: readonly number[] = [1],
     options: Partial<RaftOptions> = {},
-    machine: Machine | null = null,
+    machine: Kv | null = null,
     checkpoints = { bytes: 1 << 30, entries: 1 << 30 },
     group = 1,
   ) {
     this.host.usesLeases = (options.lease ?? null) !== null;
-    this.replica = new Replica({
+    this.replica = new ShardReplica({
       group,
       id: 1,
       raft: createRaft(makeOptions(1, options), makeInitial(voters)),

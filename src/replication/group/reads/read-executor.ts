@@ -1,7 +1,6 @@
 /** Runs the batches of reads that have a read index. */
 import { ByteWriter, entryStampMs, type LogIndex, type MonoMs } from '../../../foundation/base/index.js';
-import { isLockedResult, releaseResult } from '../../../shard/protocol/index.js';
-import { Footprint, type KeyHasher, type ReadStatus } from '../../../shard/kv/index.js';
+import { isLockedResult, releaseResult, type ReadStatus } from '../../../shard/protocol/index.js';
 import type { Entry } from '../../raft/index.js';
 import { isRejectionFor, NO_QUEUE, ReadIndexSource, type CommandSink } from '../commands.js';
 import type { HostServices } from '../host-services.js';
@@ -27,8 +26,6 @@ const SHORT_READS_PER_CLOCK = 16;
  * A long-running read is rejected if its batch has already waited this long, so that a backlog can't block the shard.
  */
 const LONG_READ_WAIT_MS_MAX = 3000;
-
-const footprint = new Footprint();
 
 /** The queue in which time reads wait for the next entry. Implemented by the replica's `WriteQueue`. */
 export interface TimeReadQueue {
@@ -104,8 +101,8 @@ export class ReadExecutor {
       nowMs = Math.max(nowMs, unapplied.stampMs);
     }
     if (isAtFollower) reads.running = batch;
-    const { machine } = replica;
-    if (machine.isFollower !== undefined) machine.isFollower = !leads;
+    const { reader } = replica;
+    reader.isFollower = !leads;
     host.stages?.onRunning();
     let isTimeOver = false;
     let withdrawnQueueId = NO_QUEUE;
@@ -130,7 +127,7 @@ export class ReadExecutor {
       let status: ReadStatus;
       try {
         if (i >= prefetchedTo && !wasPaused)
-          prefetchedTo = machine.prefetchReads?.(batch.commands.buffer, batch.ends, i) ?? batch.count;
+          prefetchedTo = reader.prefetchReads(batch.commands.buffer, batch.ends, i);
         status = mustWait ? 'needs_time' : this.read(batch, start, end, nowMs, untilMonoMs);
       } catch (error) {
         if (host.isExiting === true) throw error;
@@ -141,14 +138,14 @@ export class ReadExecutor {
       }
       // One read can take milliseconds (a large value or a scan page), so check the clock after each read. After short
       // reads, check it less often, because reading the clock would add 10% to their cost.
-      const isTimed = status !== 'done' || machine.wasReadShort !== true;
+      const isTimed = status !== 'done' || !reader.wasReadShort;
       if (isTimed || batch.replied % SHORT_READS_PER_CLOCK === 0) clockMs = host.clock.monoMs();
       // After a long-running read, stop so that entries can be applied.
       isTimeOver = clockMs >= untilMonoMs || wasPaused || status === 'paused';
       batch.isPaused = status === 'paused';
       if (batch.isPaused && !wasPaused && clockMs - batch.requestedAtMs > LONG_READ_WAIT_MS_MAX) {
         batch.isPaused = false;
-        machine.cancelRead?.();
+        reader.cancelRead();
         if (isAtFollower) {
           withdrawnQueueId = queueIdOf(batch.lines[i] as number);
           batch.replied = i;
@@ -205,7 +202,7 @@ export class ReadExecutor {
    * against the local clock instead of the log time.
    */
   private read(batch: ReadBatch, start: number, end: number, nowMs: number, untilMonoMs: MonoMs): ReadStatus {
-    const { machine } = this.replica;
+    const { machine, reader } = this.replica;
     const { clock, largeRequestSlot } = this.host;
     const { out } = this;
     let status: ReadStatus = 'paused';
@@ -215,12 +212,12 @@ export class ReadExecutor {
       const readAtMs = batch.stampMs || (batch.source === ReadIndexSource.applied ? nowMs : 0);
       status =
         readAtMs === 0
-          ? machine.read(buffer, start, end, nowMs, out)
-          : machine.readAt(buffer, start, end, readAtMs, out);
+          ? reader.read(buffer, start, end, nowMs, out)
+          : reader.readAt(buffer, start, end, readAtMs, out);
     }
     for (let slices = 0; status === 'paused' && slices < SLICES_PER_TURN_MAX; slices++) {
       if (!largeRequestSlot.mayContinue(machine)) break;
-      status = machine.continueRead?.() ?? 'done';
+      status = reader.continueRead();
       if (clock.monoMs() >= untilMonoMs) break;
     }
     return status;
@@ -241,14 +238,8 @@ export class ReadExecutor {
   /** The keys on which a read keeps its order, or null for all keys. The result is valid until the next call. */
   private keysOf(batch: ReadBatch, position: number): readonly number[] | null {
     if ((batch.lines[position] as number) >= 0) return null;
-    const { machine } = this.replica;
-    footprint.read(
-      machine as KeyHasher,
-      batch.commands.buffer,
-      batch.startOf(position),
-      batch.ends[position] as number,
-    );
-    return footprint.isWholeShard || footprint.isUncertain ? null : footprint.locks;
+    const { commands, ends } = batch;
+    return this.replica.reader.keysOfRead(commands.buffer, batch.startOf(position), ends[position] as number);
   }
 
   /** Whether a batch up to this id (`ReadQueue.barrier`) has pending reads. */

@@ -226,7 +226,7 @@ export class ReadIndex {
     this.withdrawAll();
   }
 
-  private readonly cancelPaused = (): void => this.replica.machine.cancelRead?.();
+  private readonly cancelPaused = (): void => this.replica.reader.cancelRead();
 
   /**
    * Called after the reads that could run have run. Withdraws the follower's reads whose entries are late, or that are
@@ -237,7 +237,7 @@ export class ReadIndex {
     let late: Set<number> | null = null;
     let nextDueMs = Infinity;
     for (const batch of reads.confirmedBatches) {
-      const needsEntry = batch.index > replica.appliedIndex || replica.machine.isPaused === true;
+      const needsEntry = batch.index > replica.appliedIndex || replica.machine.isPaused;
       if (batch.source !== ReadIndexSource.follower || !(needsEntry || reads.isPaused)) continue;
       const leftMs = batch.requestedAtMs + this.waitMsMax - host.clock.monoMs();
       if (leftMs > 0) {

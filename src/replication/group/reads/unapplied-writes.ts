@@ -5,7 +5,6 @@
  * Entries are examined only when a read needs them, and at most once while they stay unapplied.
  */
 import { entryStampMs, type LogIndex, type Term, type WallMs } from '../../../foundation/base/index.js';
-import { Footprint, visitChangedKeys, type KeyHasher } from '../../../shard/kv/index.js';
 import { EntryKind } from '../../raft/index.js';
 import type { ReplicaContext } from '../replica-context.js';
 
@@ -14,8 +13,6 @@ const ENTRIES_MAX = 256;
 const BYTES_MAX = 1024 * 1024;
 /** `lastWrites` is rebuilt once it has grown by this many keys, most of which have usually been applied by then. */
 const ADDED_KEYS_MAX = 8192;
-
-const footprint = new Footprint();
 
 export class UnappliedWrites {
   /** The timestamp of the last examined entry. Another replica may already have expired the keys up to this time. */
@@ -33,7 +30,7 @@ export class UnappliedWrites {
 
   /** Examines the entries up to `lastIndex`. Call this before the other methods, and again after the log has changed. */
   examineUpTo(lastIndex: LogIndex): void {
-    const { raft, machine, appliedIndex } = this.replica;
+    const { raft, reader, appliedIndex } = this.replica;
     // Above the commit index, the log may still have a former leader's entries in place of those that were committed.
     if (lastIndex > raft.commit && raft.termAt(lastIndex) !== raft.term) {
       this.unknownIndex = lastIndex;
@@ -50,7 +47,7 @@ export class UnappliedWrites {
       if (entry === null || bytes > BYTES_MAX) this.unknownIndex = this.index = lastIndex;
       else if (entry.kind === EntryKind.normal) {
         this.stampMs = Math.max(this.stampMs, entryStampMs(entry.data));
-        if (!visitChangedKeys(machine as KeyHasher, entry.data, this.addKey)) this.unknownIndex = this.index;
+        if (!reader.visitChangedKeys(entry.data, this.addKey)) this.unknownIndex = this.index;
       }
     }
     this.term = raft.termAt(this.index);
@@ -65,9 +62,9 @@ export class UnappliedWrites {
   /** Whether an examined entry that isn't applied yet may change the result of the read `bytes[start, end)`. */
   mayChange(bytes: Uint8Array, start: number, end: number): boolean {
     if (this.mayChangeAll) return true;
-    const { machine, appliedIndex } = this.replica;
-    const { locks, isWholeShard, isUncertain } = footprint.read(machine as KeyHasher, bytes, start, end);
-    if (isWholeShard || isUncertain || locks.length === 0) return true;
+    const { reader, appliedIndex } = this.replica;
+    const locks = reader.keysOfRead(bytes, start, end);
+    if (locks === null || locks.length === 0) return true;
     for (const lock of locks) if ((this.lastWrites.get(lock) ?? 0) > appliedIndex) return true;
     return false;
   }

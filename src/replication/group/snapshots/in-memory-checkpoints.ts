@@ -8,7 +8,6 @@
  */
 import type { LogIndex, MonoMs } from '../../../foundation/base/index.js';
 import type { CheckpointPace, CheckpointPointer } from '../../storage/index.js';
-import { shardBytesMax } from '../pinned-memory.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './replica-checkpoints.js';
 
 /**
@@ -155,14 +154,14 @@ export class InMemoryCheckpoints extends ReplicaCheckpoints {
   }
 
   private get budgetBytes(): number {
-    const { memory } = this.replica.machine;
-    return memory === undefined ? 0 : Math.max(memory.charge, shardBytesMax(memory.budget));
+    const { charge, chargeMax } = this.replica.size;
+    return Math.max(charge, chargeMax);
   }
 
   /** How large the log may grow for followers and backups. */
   private get roomBytes(): number {
     const heldBytes = this.pointers.length === 0 ? 0 : this.due.checkpointBytes;
-    const writtenBytes = this.viewIndex === null ? 0 : (this.replica.machine.memory?.charge ?? 0);
+    const writtenBytes = this.viewIndex === null ? 0 : this.replica.size.charge;
     const freeBytes = Math.max(0, RETAINED_RATIO * this.budgetBytes - heldBytes - writtenBytes);
     return this.recentBytes + Math.min(this.streams.logBytesMax, freeBytes);
   }

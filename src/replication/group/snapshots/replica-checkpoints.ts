@@ -20,7 +20,6 @@ import type { SnapshotMeta } from '../../raft/index.js';
 import type { CheckpointMeta, CheckpointPace, CheckpointPointer } from '../../storage/index.js';
 import { CatchUpPacer } from '../catch-up-pacer.js';
 import type { HostServices } from '../host-services.js';
-import { pinsTooMuch } from '../pinned-memory.js';
 import type { ReplicaContext } from '../replica-context.js';
 import { SnapshotStreams, type CheckpointSource } from './snapshot-sender.js';
 
@@ -118,26 +117,23 @@ export class ReplicaCheckpoints implements CheckpointSource {
   onApplied(entryBytes: number, tookMs: number): void {
     this.due.onApplied(entryBytes, tookMs);
     // A full shard often exceeds its budget briefly, which must not cause a checkpoint each time.
-    const budgetBytes = this.replica.machine.memory?.budget.bytesMax || Infinity;
-    this.replayedCharge = Math.max(this.replayedCharge, Math.min(this.charge, budgetBytes));
+    this.replayedCharge = Math.max(this.replayedCharge, Math.min(this.charge, this.replica.size.chargeMax));
   }
 
   private get charge(): number {
-    return this.replica.machine.memory?.charge ?? 0;
+    return this.replica.size.charge;
   }
 
   maybeStart(): void {
     const { due, limits } = this;
-    const { machine } = this.replica;
-    const { memory } = machine;
+    const { size } = this.replica;
     // Most calls end here, without measuring the state.
     if (!due.isDue(limits) || this.host.postponesCheckpoints) return;
     const nowMs = this.host.clock.monoMs();
-    if (memory !== undefined && (memory.ownership.next !== null || memory.isDroppingOrphans))
-      this.migratingUntilMs = nowMs + BETWEEN_SLICES_MS;
+    if (size.isMigrating || size.isDroppingMigrated) this.migratingUntilMs = nowMs + BETWEEN_SLICES_MS;
     const isMigrating = nowMs < this.migratingUntilMs;
-    const bytes = (memory?.bytes ?? 0) * (isMigrating ? MIGRATING_WEIGHT : 1);
-    if (due.isDue(limits, bytes) && due.isWorthWriting(machine.figures?.().coldBytes ?? 0))
+    const bytes = size.bytes * (isMigrating ? MIGRATING_WEIGHT : 1);
+    if (due.isDue(limits, bytes) && due.isWorthWriting(size.coldBytes))
       this.start(isMigrating || !due.isLogLong(limits, bytes));
   }
 
@@ -158,7 +154,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
 
   /** Returns the state's size, including its items' overhead, which a checkpoint has too. */
   private notePeak(): number {
-    const bytes = this.charge + (this.replica.machine.figures?.().coldBytes ?? 0);
+    const bytes = this.charge + this.replica.size.coldBytes;
     this.peakBytesSince = Math.max(this.peakBytesSince, bytes);
     return bytes;
   }
@@ -179,8 +175,8 @@ export class ReplicaCheckpoints implements CheckpointSource {
   }
 
   private get stateBytes(): number {
-    const figures = this.replica.machine.figures?.();
-    return figures === undefined ? 0 : figures.bytes + figures.coldBytes;
+    const { bytes, coldBytes } = this.replica.size;
+    return bytes + coldBytes;
   }
 
   /**
@@ -377,9 +373,9 @@ export class ReplicaCheckpoints implements CheckpointSource {
    * the append instead.
    */
   holdsBackEntries(wake: () => void): boolean {
-    const { raft, machine } = this.replica;
-    if (raft.role === 'leader' || machine.memory === undefined) return false;
-    return (this.viewIndex !== null && pinsTooMuch(machine.memory)) || this.pacer.mustWait(this.charge, wake);
+    const { raft, size } = this.replica;
+    if (raft.role === 'leader') return false;
+    return (this.viewIndex !== null && size.pinsTooMuch) || this.pacer.mustWait(this.charge, wake);
   }
 
   /** Whether a follower ignores new entries until it has applied more of those that it has. */
@@ -464,8 +460,7 @@ export class ReplicaCheckpoints implements CheckpointSource {
       finish: () => loader.finish(),
       drop: () => loader.drop(),
       mustWait: (wake) =>
-        loader.mustWait?.(wake) === true ||
-        this.pacer.mustWait(this.replica.machine.memory?.loadingCharge ?? 0, wake),
+        loader.mustWait?.(wake) === true || this.pacer.mustWait(this.replica.size.loadingCharge, wake),
     };
     this.host.checkpoints.load(this.replica.group, received.pointer, paced, onLoaded, 'gentle');
   }

@@ -23,30 +23,8 @@ import {
   type LargeBuffers,
   type NodeId,
 } from '../../../foundation/base/index.js';
-import { hasTag, isWriteOp, putError } from '../../../shard/protocol/index.js';
-import { versionErrorOf } from '../../../shard/kv/index.js';
+import { hasTag, isWriteOp } from '../../../shard/protocol/index.js';
 import { NO_QUEUE, type CommandSink } from '../commands.js';
-
-/** How much memory a proposed batch will add when it is applied, and how much it will free. */
-export interface MemoryReservation {
-  /**
-   * Identifies the period of leadership in which the batch was proposed. Reservations from earlier ones are ignored.
-   */
-  readonly leadership: number;
-  /** An upper bound on what the batch's writes add, apart from their claims (key-claims.ts). */
-  bytes: number;
-  items: number;
-  /** The part of that which they may turn out not to add. */
-  unsureBytes: number;
-  unsureItems: number;
-  /** The memory that the batch's `evict` command frees. */
-  freedBytes: number;
-  freedItems: number;
-  /** The number of writes that were admitted in their turn, and not by passing a write that waits. */
-  writesInTurn: number;
-  /** The number of writes that did pass. */
-  passedWrites: number;
-}
 
 /**
  * The size limit for a batch. An entry is applied, and copied to the disk and to peers, without yielding. At this size,
@@ -82,10 +60,8 @@ export interface WriteBatch {
    * How many of the commands are reads. They go through the log because their connection has earlier writes pending.
    */
   readonly reads: number;
-  /**
-   * The memory that admission control reserved for the batch. Null before admission, and if the shard has no budget.
-   */
-  readonly reservation: MemoryReservation | null;
+  /** What `Admission.admit` has reserved for the batch, if anything. Only admission looks inside. */
+  readonly reservation: object | null;
 }
 
 export class WriteBatchBuilder {
@@ -257,11 +233,7 @@ export function pickBatch(
  * Returns the batch with a reservation and a new timestamp. The timestamp is written in place, so the original batch
  * must not be used again.
  */
-export function withReservation(
-  batch: WriteBatch,
-  stampMs: number,
-  reservation: MemoryReservation,
-): WriteBatch {
+export function withReservation(batch: WriteBatch, stampMs: number, reservation: object): WriteBatch {
   stampEntry(batch.data, stampMs);
   // A spread's shape wouldn't survive an idle period (see `keepShape`).
   const { data, count, sinks, tokens, queueIds, readBarrier, reads } = batch;
@@ -274,7 +246,7 @@ export function withLeadingCommand(
   command: ByteWriter,
   sink: CommandSink,
   stampMs: number,
-  reservation: MemoryReservation,
+  reservation: object,
 ): WriteBatch {
   const inPlace = widened(batch, 4 + command.length, 0);
   const w = new ByteWriter(0);
@@ -320,27 +292,6 @@ export function rejectAt(batch: WriteBatch, position: number, reason: ErrorReaso
   const start = startOf(batch, position);
   const end = start + readU32(data, start - 4);
   (sinks[position] as CommandSink).onRejected(tokens[position] as number, reason, 0, data, start, end);
-}
-
-/** Fails the commands that require a newer cluster version, and returns the batch without them. */
-export function withoutNewerCommands(batch: WriteBatch, clusterVersion: number): WriteBatch {
-  let rejected: number[] | null = null;
-  let end = ENTRY_HEADER_BYTES;
-  for (let i = 0; i < batch.count; i++) {
-    const start = end + 4;
-    end = start + readU32(batch.data, end);
-    const error = versionErrorOf(batch.data, start, end, clusterVersion);
-    if (error === null) continue;
-    (rejected ??= []).push(i);
-    const result = new ByteWriter(8);
-    putError(result, error);
-    (batch.sinks[i] as CommandSink).onResult(batch.tokens[i] as number, result.buffer, 0, result.length);
-  }
-  if (rejected === null) return batch;
-  return {
-    ...pickBatch(batch, 0, ENTRY_HEADER_BYTES, batch.count, rejected),
-    reservation: batch.reservation,
-  };
 }
 
 /** Rejects all commands in a batch that wasn't appended. */

@@ -23,14 +23,12 @@ import { replyWithInternalError, isRejectionFor, type CommandSink } from '../com
 import type { HostServices } from '../host-services.js';
 import type { ReadBatch, ReadQueue } from '../reads/read-queue.js';
 import type { ReplicaContext } from '../replica-context.js';
-import type { WriteAdmission } from './write-admission.js';
 import {
   keepAt,
   dataWithWallOffset,
   largeBatchOf,
   rejectAt,
   rejectBatch,
-  withoutNewerCommands,
   WriteBatchBuilder,
   type WriteBatch,
 } from './write-batch.js';
@@ -101,19 +99,23 @@ export class WriteQueue {
     private readonly host: HostServices,
     private readonly proposals: Proposals,
     private readonly reads: ReadQueue,
-    private readonly admission: WriteAdmission,
   ) {}
 
   /** Whether any command is queued, including commands that are being held. */
   get hasAny(): boolean {
-    return this.open.count > 0 || this.sealed.length > 0 || this.timeReads.length > 0 || this.admission.isDue;
+    return (
+      this.open.count > 0 ||
+      this.sealed.length > 0 ||
+      this.timeReads.length > 0 ||
+      this.replica.admission.isDue
+    );
   }
 
   /** Whether there are commands to propose or reject in the next turn. */
   get isDue(): boolean {
     if (this.isPaused || !this.hasAny) return false;
     const waitsForCopy = this.copying.size > 0 && this.copying.has(this.sealed[0] as WriteBatch);
-    if (waitsForCopy && this.timeReads.length === 0 && !this.admission.isDue) return false;
+    if (waitsForCopy && this.timeReads.length === 0 && !this.replica.admission.isDue) return false;
     return !this.isHeld || this.isHoldGivenUp || this.sealed.length > HELD_BATCHES_MAX;
   }
 
@@ -225,7 +227,7 @@ export class WriteQueue {
     let bytes = 0;
     let lastIndex: LogIndex = 0;
     const leads = this.replica.raft.role === 'leader';
-    for (const batch of leads ? this.admission.admit(sealed, stampMs) : sealed) {
+    for (const batch of leads ? this.replica.admission.admit(sealed, stampMs) : sealed) {
       bytes += batch.data.length;
       lastIndex = this.proposeBatch(batch);
     }
@@ -239,7 +241,7 @@ export class WriteQueue {
   /** Rejects all queued commands. */
   reject(reason: ErrorReason): void {
     if (this.open.count > 0) this.seal();
-    const batches = [...this.admission.takeWaiting(), ...this.sealed];
+    const batches = [...this.replica.admission.takeWaiting(), ...this.sealed];
     this.sealed = NO_ITEMS;
     const { leaderNode } = this.replica;
     for (const batch of batches) {
@@ -280,22 +282,18 @@ export class WriteQueue {
     const { raft, appliedIndex, machine } = this.replica;
     if (raft.commit - appliedIndex > APPLY_BACKLOG_MAX) return true;
     return (
-      machine.isPaused === true &&
-      this.host.clock.monoMs() - this.proposals.oldestProposedAtMs > APPLY_LAG_MS_MAX
+      machine.isPaused && this.host.clock.monoMs() - this.proposals.oldestProposedAtMs > APPLY_LAG_MS_MAX
     );
   }
 
   /** Returns the index of the appended entry, or 0 if the batch was rejected. */
   private proposeBatch(admitted: WriteBatch): LogIndex {
     const { host, replica } = this;
-    // Check the commands against the applied cluster version. The version never decreases, so it will be at least as
-    // high when the new entry is applied.
-    const version = replica.serves ? replica.machine.clusterVersion : undefined;
-    const batch = version === undefined ? admitted : withoutNewerCommands(admitted, version);
+    const batch = replica.withoutNewerCommands(admitted);
     // An entry that is too large to replicate would never commit and would block all later writes. A command this large
     // is always alone in its batch.
     if (batch.data.length > APPENDED_ENTRY_BYTES_MAX) {
-      this.admission.release(batch);
+      this.replica.admission.release(batch);
       rejectBatch(batch, 'TOO_LARGE', replica.leaderNode);
       return 0;
     }
@@ -311,7 +309,7 @@ export class WriteQueue {
       return result.index;
     }
     host.metrics.proposalsFailed(result.reason).inc();
-    this.admission.release(batch);
+    this.replica.admission.release(batch);
     if (result.reason === 'overloaded') host.metrics.overloaded('log').inc(batch.count);
     rejectBatch(batch, result.reason === 'overloaded' ? 'OVERLOADED' : 'NOT_LEADER', replica.leaderNode);
     return 0;

@@ -66,7 +66,7 @@ export class CheckpointReads {
     };
     catchUp(replica, timers, (failure) => {
       if (failure !== null) return fail(failure.message);
-      const { bytes = 0, coldBytes = 0 } = replica.machine.figures?.() ?? {};
+      const { bytes, coldBytes } = replica.size;
       file.dataBytes = bytes + coldBytes;
       // If a new checkpoint has to be written, check that it fits. Filling the disk would crash the node.
       const isCurrent = replica.checkpoints.pointers[0]?.index === replica.appliedIndex;

@@ -14,7 +14,7 @@ import {
   type MonoMs,
 } from '../../../foundation/base/index.js';
 import { KeyRecordKind, KeyRecordReader } from '../../../replication/codec/index.js';
-import type { Replica } from '../../../replication/group/index.js';
+import type { ShardReplica } from '../../../replication/shard-replica/index.js';
 import type { Host } from '../../../replication/host/index.js';
 import {
   beginCall,
@@ -187,7 +187,7 @@ export class RestoreService {
   handleShard(request: ShardRequest, reply: Reply): void {
     const { host, timers, writeRejection } = this.deps;
     const { action, shard } = request;
-    const replica = shard === META_GROUP ? null : host.replica(shard);
+    const replica = host.shard(shard);
     if (replica?.accepts !== true)
       return reply({ code: 'NOT_LEADER', message: `node ${host.nodeId} does not lead shard ${shard}` }, null);
     const { restore } = this;
@@ -208,7 +208,7 @@ export class RestoreService {
   }
 
   private writeRecords(
-    replica: Replica,
+    replica: ShardReplica,
     { action, records, piece, staging }: ShardRequest,
     reply: Reply,
   ): void {
@@ -272,15 +272,15 @@ function merge(own: UserTable, added: UserTable): UserTable {
   return { users: union(own.users, added.users), roles: union(own.roles, added.roles) };
 }
 
-function countKeys({ machine }: Replica, withExpiring: boolean): number {
-  const databases = machine.databaseStats?.() ?? [];
+function countKeys({ kv }: ShardReplica, withExpiring: boolean): number {
+  const databases = kv.databaseStats();
   return databases.reduce(
     (sum, { items, expiringItems }) => sum + items - (withExpiring ? 0 : expiringItems),
     0,
   );
 }
 
-function changeWholeShard(replica: Replica, { action, version = 0 }: ShardRequest, reply: Reply): void {
+function changeWholeShard(replica: ShardReplica, { action, version = 0 }: ShardRequest, reply: Reply): void {
   const command = new ByteWriter(8);
   if (action === 'clear') beginCall(command, commandNamed('flushall'));
   else encodeSkipVersions(command, version);

@@ -148,7 +148,7 @@ export class WritePauses {
 }
 
 function isBusy({ serves, appliedIndex, raft, machine }: Replica): boolean {
-  return !serves || appliedIndex < raft.lastIndex || machine.isApplying === true;
+  return !serves || appliedIndex < raft.lastIndex || machine.isApplying;
 }
 
 function notLeading({ nodeId }: Host, shard: GroupId): ControlFailure {

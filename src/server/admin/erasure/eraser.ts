@@ -12,6 +12,7 @@ import {
 } from '../../../foundation/base/index.js';
 import type { Dispatcher } from '../../gateway/index.js';
 import type { Replica } from '../../../replication/group/index.js';
+import { ShardReplica } from '../../../replication/shard-replica/index.js';
 import { CheckpointQueue } from '../../../replication/host/index.js';
 import { nameOf, type MemberContext, type Replied } from '../../../cluster/membership/index.js';
 import type { Clock, Done, EraseRequest, NodeErasure } from '../../../foundation/ports/index.js';
@@ -137,7 +138,9 @@ export class Eraser {
   /** Links and automatic placements are derived from key names, and must outlast those keys for the script's next run. */
   private keptPrefixes(): string[] {
     const placed = this.deps.view.map.placements.list.filter(({ automatic }) => automatic !== undefined);
-    const linked = [...this.replicas.keys()].flatMap(({ machine }) => machine.memory?.links ?? []);
+    const linked = [...this.replicas.keys()].flatMap((replica) =>
+      replica instanceof ShardReplica ? replica.kv.links : [],
+    );
     const prefixes = new Set(
       [...placed, ...linked.flatMap(({ parts }) => parts)].map(({ prefix }) => prefix),
     );
@@ -235,7 +238,7 @@ export class Eraser {
 
   private purgeCold(done: Done): void {
     const { host, coldStore, hasRoomFor } = this.deps;
-    const bytes = [...host.all()].reduce((sum, { machine }) => sum + (machine.figures?.().coldBytes ?? 0), 0);
+    const bytes = [...host.all()].reduce((sum, { size }) => sum + size.coldBytes, 0);
     coldStore.purge(() => hasRoomFor(bytes), done);
   }
 }

@@ -10,6 +10,7 @@
  */
 import { ByteWriter, META_GROUP, type MonoMs } from '../../../foundation/base/index.js';
 import type { Replica } from '../../../replication/group/index.js';
+import { ShardReplica } from '../../../replication/shard-replica/index.js';
 import type { CheckpointQueue } from '../../../replication/host/index.js';
 import { encodeMark, type Retention, type RetentionCheck } from '../../../shard/kv/index.js';
 import type { MemberContext } from '../../../cluster/membership/index.js';
@@ -120,8 +121,9 @@ export class ReplicaErasure {
       catchUp(replica, timers, (failure) => done(failure === null));
     });
 
-    const { changeCount = 0 } = replica.machine;
-    const check = replica.machine.watchRetainedValues?.(replica.logTimeMs()) ?? (() => null);
+    const kv = replica instanceof ShardReplica ? replica.kv : null;
+    const changeCount = kv?.changeCount ?? 0;
+    const check = kv?.watchRetainedValues(replica.logTimeMs()) ?? (() => null);
     let isRetaining: boolean;
     while (
       (isRetaining = yield* this.isRetaining(check)) &&
@@ -131,8 +133,7 @@ export class ReplicaErasure {
     const finishesEarlier =
       unfinished !== null && (!isRetaining || !(yield* this.isRetaining(unfinished.check)));
 
-    if (finishesEarlier || (replica.machine.changeCount ?? 0) !== this.changeCount)
-      yield* this.replaceFiles();
+    if (finishesEarlier || (kv?.changeCount ?? 0) !== this.changeCount) yield* this.replaceFiles();
     if (finishesEarlier) [this.erasedUpToMs, this.unfinished] = [unfinished.sinceMs, null];
     if (isRetaining) this.unfinished ??= { sinceMs, check };
     else this.erasedUpToMs = sinceMs;
@@ -183,11 +184,8 @@ export class ReplicaErasure {
 
   private writeCheckpoint(done: () => void): void {
     const { queue, hasRoomFor, timers } = this.deps;
-    const { machine, checkpoints } = this.replica;
-    const fits = (): boolean => {
-      const { bytes = 0, coldBytes = 0 } = machine.figures?.() ?? {};
-      return hasRoomFor(bytes + coldBytes);
-    };
+    const { size, checkpoints } = this.replica;
+    const fits = (): boolean => hasRoomFor(size.bytes + size.coldBytes);
     if (!fits()) {
       this.report('waiting for enough disk space to write a checkpoint', true);
       timers.after(RETRY_MS_MAX, done);

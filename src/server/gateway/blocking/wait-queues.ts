@@ -21,12 +21,8 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../../foundation/base/index.js';
-import {
-  readFlags,
-  type CommandSink,
-  type FeedReader,
-  type Replica,
-} from '../../../replication/group/index.js';
+import { readFlags, type CommandSink } from '../../../replication/group/index.js';
+import type { FeedReader, ShardReplica } from '../../../replication/shard-replica/index.js';
 import {
   beginReadiness,
   EventKind,
@@ -67,7 +63,10 @@ const CHECKS_MAX = 256;
  */
 const APPLIED_STATE = readFlags(Consistency.stale, ANY_STALENESS_MS);
 
-export type LeaderReplica = Pick<Replica, 'leaderNode' | 'feed' | 'submitRead' | 'gate' | 'submitPastGate'>;
+export type LeaderReplica = Pick<
+  ShardReplica,
+  'leaderNode' | 'feed' | 'submitRead' | 'gate' | 'submitPastGate'
+>;
 
 export interface WaitQueuesDeps {
   readonly nodeId: NodeId;

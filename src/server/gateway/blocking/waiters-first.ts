@@ -26,14 +26,8 @@ import {
   type MonoMs,
   type NodeId,
 } from '../../../foundation/base/index.js';
-import {
-  CommandFlag,
-  hasFlag,
-  NO_QUEUE,
-  type CommandSink,
-  type Replica,
-  type WriteGate,
-} from '../../../replication/group/index.js';
+import { CommandFlag, hasFlag, NO_QUEUE, type CommandSink } from '../../../replication/group/index.js';
+import type { ShardReplica, WriteGate } from '../../../replication/shard-replica/index.js';
 import { commandOfCall } from '../../../shard/kv/index.js';
 import { KvError, Op, PartFlag, partFlagsOf, Tag } from '../../../shard/protocol/index.js';
 import type { CancelTimer, Clock, Timers } from '../../../foundation/ports/index.js';
@@ -168,7 +162,7 @@ export class WaitersFirst implements WriteGate, EffectVisitor {
   private cancelTimeout: CancelTimer | null = null;
 
   constructor(
-    private readonly replica: Pick<Replica, 'submitPastGate'>,
+    private readonly replica: Pick<ShardReplica, 'submitPastGate'>,
     private readonly keys: AwaitedKeys,
     private readonly deps: WaitersFirstDeps,
   ) {}

@@ -16,12 +16,8 @@ import {
   type NodeId,
 } from '../../../foundation/base/index.js';
 import { ForwardResponseWriter, type ForwardedRequest } from '../../../replication/codec/index.js';
-import {
-  isInLog,
-  type Replica,
-  type CommandSink,
-  type CommandStages,
-} from '../../../replication/group/index.js';
+import { isInLog, type CommandSink, type CommandStages } from '../../../replication/group/index.js';
+import type { ShardReplica } from '../../../replication/shard-replica/index.js';
 import type { Host } from '../../../replication/host/index.js';
 import { BUFFERED_RESULT_BYTES_MAX, completesWrites } from '../../../shard/kv/index.js';
 import {
@@ -77,7 +73,7 @@ const UNIT_BYTES = 64;
 const UNIT_FACTOR = 4294967296;
 
 /** Whether the replica is a follower that should get linearizable reads. */
-export function servesReads(replica: Replica, relays: Relays): boolean {
+export function servesReads(replica: ShardReplica, relays: Relays): boolean {
   // Commands can reach the leader through a relay, but Raft's messages can't.
   return replica.servesFollowerReads && relays.viaOf(replica.leaderNode) === 0;
 }
@@ -237,7 +233,7 @@ export class ForwardServer {
     const replies = this.repliesOf(from, via);
     const span =
       context === '' ? null : (this.deps.tracer?.beginForwarded(context, shardAttributes(shard)) ?? null);
-    const replica = this.deps.host.replica(shard);
+    const replica = this.deps.host.shard(shard);
     const rejection = this.rejectionOf(request, replica, replies);
     if (rejection !== null) {
       span?.end(rejection);
@@ -260,7 +256,7 @@ export class ForwardServer {
 
   private rejectionOf(
     request: ForwardedRequest,
-    replica: Replica | null,
+    replica: ShardReplica | null,
     replies: PeerReplies,
   ): ErrorReason | null {
     const { hops, remainingMs, bytes, start, end } = request;

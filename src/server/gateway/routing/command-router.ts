@@ -18,8 +18,8 @@ import {
   hasFlag,
   isInLog,
   type CommandSink,
-  type Replica,
 } from '../../../replication/group/index.js';
+import type { ShardReplica } from '../../../replication/shard-replica/index.js';
 import type { Host } from '../../../replication/host/index.js';
 import { COMMAND_HEADER_BYTES } from '../../../shard/protocol/index.js';
 import type { Timers } from '../../../foundation/ports/index.js';
@@ -255,7 +255,7 @@ export class CommandRouter {
       forwarder.send(route, pendingIndex, flags, bytes, start, end);
       return;
     }
-    const replica = host.replica(shard) as Replica;
+    const replica = host.shard(shard) as ShardReplica;
     this.deps.spans?.onSubmitted(handle, replica, flags);
     if (isInLog(flags)) replica.submitWrite(bytes, start, end, sink, handle, flags, queueId);
     else replica.submitRead(bytes, start, end, sink, handle, flags, queueId);
@@ -264,7 +264,7 @@ export class CommandRouter {
   /** Returns the node that this node believes to be the shard's leader, or 0 if unknown. */
   private leaderOf(route: ShardRoute): NodeId {
     const { nodeId, host, hints, clock } = this.deps;
-    const replica = host.replica(route.shard);
+    const replica = host.shard(route.shard);
     if (replica?.accepts === true) return nodeId;
     const leader = replica?.leaderNode || hints.nodeOf(route.shard);
     const target = route.mayAvoid(leader) ? route.targetFor(leader, clock.monoMs()) : leader;

@@ -269,7 +269,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       requeue: metrics.popsRequeued,
     });
     this.strandedPops = new StrandedPops({
-      replicas: () => deps.host.all(),
+      replicas: () => deps.host.shards(),
       map: deps.map,
       submit,
       timers,
@@ -313,7 +313,7 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       coordinatorId: deps.coordinatorId,
     }));
     this.transactions = new TransactionResolver({
-      replicas: () => deps.host.all(),
+      replicas: () => deps.host.shards(),
       map: deps.map,
       now,
       submit: submitStep,

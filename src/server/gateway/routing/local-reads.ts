@@ -24,8 +24,8 @@ import {
   isInLog,
   NO_QUEUE,
   type CommandSink,
-  type Replica,
 } from '../../../replication/group/index.js';
+import type { ShardReplica } from '../../../replication/shard-replica/index.js';
 import type { Host } from '../../../replication/host/index.js';
 import { Op } from '../../../shard/protocol/index.js';
 import type { ClientQueue } from '../client-queue.js';
@@ -37,14 +37,14 @@ import { Neighbor, Neighbors, type NeighborsDeps } from './neighbors.js';
 
 /**
  * How long reads wait for their client's reads at the leader. Their replies would have to wait for those anyway.
- * Independent reads wait only as long as they would for the local replica (`Replica.readWaitMsMax`).
+ * Independent reads wait only as long as they would for the local replica (`ShardReplica.readWaitMsMax`).
  */
 const ORDERED_WAIT_MS_MAX = 250;
 
-type Follower = Replica | Neighbor;
+type Follower = ShardReplica | Neighbor;
 
 export interface LocalReadsDeps extends NeighborsDeps {
-  readonly host: Pick<Host, 'replica'>;
+  readonly host: Pick<Host, 'shard'>;
   readonly forwarder: ShardForwarder;
   readonly table: PendingTable;
   readonly spans: CommandSpans | null;
@@ -109,7 +109,7 @@ export class LocalReads {
    */
   takeStale(pendingIndex: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { table, host, nodeId } = this.deps;
-    const replica = host.replica(table.shardOf(pendingIndex));
+    const replica = host.shard(table.shardOf(pendingIndex));
     if (replica === null || replica.accepts || !replica.servesAnyReads) return false;
     table.setLocal(pendingIndex, nodeId);
     this.submit(replica, pendingIndex, bytes, start, end);
@@ -120,7 +120,7 @@ export class LocalReads {
   recall(queue: ClientQueue, shard: GroupId): void {
     if (queue.localOf(shard) === 0) return;
     if (queue.neighborOf(shard) !== 0) this.withdrawFromNeighbor(queue, shard);
-    else this.deps.host.replica(shard)?.withdrawReads(queue.id);
+    else this.deps.host.shard(shard)?.withdrawReads(queue.id);
     this.endWait(queue, shard, null);
   }
 
@@ -194,7 +194,7 @@ export class LocalReads {
 
   private followerOf(shard: GroupId): Follower | null {
     const { host, relays } = this.deps;
-    const replica = host.replica(shard);
+    const replica = host.shard(shard);
     if (replica === null) return this.neighbors.of(shard);
     return servesReads(replica, relays) ? replica : null;
   }

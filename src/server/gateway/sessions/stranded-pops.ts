@@ -7,7 +7,7 @@
  * arrive at least once. Deleting that record is called settling the pop.
  */
 import { ByteWriter, type GroupId } from '../../../foundation/base/index.js';
-import type { Replica } from '../../../replication/group/index.js';
+import type { ShardReplica } from '../../../replication/shard-replica/index.js';
 import {
   appendRequeue,
   encodeAcknowledge,
@@ -24,7 +24,7 @@ import type { SubmitOwnWrite } from './sessions.js';
 import { ClientQueue } from '../client-queue.js';
 import { ownerOfUndo, REQUEUE_BYTES } from './requeues.js';
 
-type Leader = Pick<Replica, 'group' | 'serves' | 'machine'>;
+type Leader = Pick<ShardReplica, 'group' | 'serves' | 'kv'>;
 type OnResult = (bytes: Uint8Array, start: number, end: number) => void;
 
 export interface StrandedPopsDeps {
@@ -58,9 +58,9 @@ export class StrandedPops {
   }
 
   private sendNext(replica: Leader): void {
-    const { group: shard, machine } = replica;
+    const { group: shard, kv } = replica;
     if (!replica.serves || this.busy.has(shard) || this.arrived.has(shard)) return;
-    for (const [session, pops] of machine.unacknowledgedPops ?? []) {
+    for (const [session, pops] of kv.unacknowledgedPops) {
       if (pops.strandedCount > 0) return this.send(replica, session, pops);
     }
   }

@@ -11,7 +11,7 @@ import {
   type MapVersion,
   type MonoMs,
 } from '../../../foundation/base/index.js';
-import type { Replica } from '../../../replication/group/index.js';
+import type { ShardReplica } from '../../../replication/shard-replica/index.js';
 import { encodeFinish, encodeResolveTransaction, Tag } from '../../../shard/protocol/index.js';
 import type { CommitRecord, PreparedPart, ShardTransactions } from '../../../shard/kv/index.js';
 import type { ShardMap } from '../../../foundation/topology/index.js';
@@ -33,7 +33,7 @@ const POLL_MS = 100;
 const STUCK_AFTER_MS = 2 * RESOLVE_AFTER_MS;
 
 export interface ResolverDeps {
-  readonly replicas: () => Iterable<Pick<Replica, 'group' | 'serves' | 'machine'>>;
+  readonly replicas: () => Iterable<Pick<ShardReplica, 'group' | 'serves' | 'kv'>>;
   readonly map: () => ShardMap;
   readonly now: () => MonoMs;
   readonly submit: SubmitStep;
@@ -90,11 +90,10 @@ export class TransactionResolver {
     const former = this.watched;
     if (former.size > 0) this.watched = new Map();
     for (const replica of this.deps.replicas()) {
-      const { group, serves, machine } = replica;
+      const { group, serves, kv } = replica;
       const isNewLeader = serves && this.followers.delete(replica);
       if (!serves) this.followers.add(replica);
-      else if (machine.transactions?.isUsed === true)
-        this.pollShard(group, isNewLeader, machine.transactions, former, nowMs);
+      else if (kv.transactions.isUsed) this.pollShard(group, isNewLeader, kv.transactions, former, nowMs);
     }
   }
 

@@ -65,7 +65,7 @@ class Follower extends KvDriver {
     };
     const unapplied = new UnappliedWrites({
       raft,
-      machine: this.kv,
+      reader: this.kv,
       appliedIndex,
     } as unknown as ReplicaContext);
     unapplied.examineUpTo(appliedIndex + entries.length);

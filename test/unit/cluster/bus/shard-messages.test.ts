@@ -23,7 +23,7 @@ test('a follower keeps only the newest message beyond its limit, however large t
   const replicaAs = (role: 'follower' | 'leader', appliedIndex: number): PublishingReplica => ({
     group: 1,
     appliedIndex,
-    machine: {},
+    kv: { publishedBatches: 0 },
     raft: { role, term: 1, termAt: () => 1 },
   });
   const large = new Uint8Array(5 * 1024 * 1024);
@@ -32,7 +32,7 @@ test('a follower keeps only the newest message beyond its limit, however large t
     messages.onPublished(replicaAs('follower', index - 1), index, published);
   }
   messages.poll(0);
-  messages.onRole(replicaAs('leader', 11));
+  messages.onShardRole(replicaAs('leader', 11));
   expect(sentLengths.map((length) => length > large.length)).toEqual([true]);
 });
 

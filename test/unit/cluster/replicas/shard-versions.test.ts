@@ -1,7 +1,7 @@
 /** How the cluster version propagates from the meta group to the shards' logs. */
 import { expect, it } from 'vitest';
 import type { GroupId } from '../../../../src/foundation/base/index.js';
-import type { Replica } from '../../../../src/replication/group/index.js';
+import type { ShardReplica } from '../../../../src/replication/shard-replica/index.js';
 import { Op } from '../../../../src/shard/protocol/index.js';
 import { ShardVersions } from '../../../../src/cluster/replicas/shard-settings.js';
 
@@ -9,7 +9,7 @@ interface FakeReplica {
   group: GroupId;
   raft: { role: string };
   serves: boolean;
-  machine: { clusterVersion?: number };
+  kv: { clusterVersion: number };
 }
 
 class FakeHost {
@@ -17,15 +17,14 @@ class FakeHost {
   /** Group and version of each appended command, in order. */
   appended: string[] = [];
 
-  add(group: GroupId, role: string, clusterVersion?: number): Replica {
+  add(group: GroupId, role: string, clusterVersion: number): ShardReplica {
     const submitWrite = (bytes: Uint8Array, start: number, end: number): void => {
       expect([bytes[start], end - start]).toEqual([Op.raiseVersion, 8]);
       this.appended.push(`${group} ${bytes[end - 1]}`);
     };
-    const machine = clusterVersion === undefined ? {} : { clusterVersion };
-    const replica = { group, raft: { role }, serves: role === 'leader', machine, submitWrite };
+    const replica = { group, raft: { role }, serves: role === 'leader', kv: { clusterVersion }, submitWrite };
     this.replicas.set(group, replica);
-    return replica as unknown as Replica;
+    return replica as unknown as ShardReplica;
   }
 
   take(): string[] {
@@ -34,18 +33,17 @@ class FakeHost {
     return taken;
   }
 
-  replica(group: GroupId): Replica | null {
-    return (this.replicas.get(group) as unknown as Replica | undefined) ?? null;
+  shard(group: GroupId): ShardReplica | null {
+    return (this.replicas.get(group) as unknown as ShardReplica | undefined) ?? null;
   }
 
-  all(): IterableIterator<Replica> {
-    return this.replicas.values() as unknown as IterableIterator<Replica>;
+  shards(): IterableIterator<ShardReplica> {
+    return this.replicas.values() as unknown as IterableIterator<ShardReplica>;
   }
 }
 
 it('E125 the leader of a shard with an older version appends the new one, and retries until it is applied', () => {
   const host = new FakeHost();
-  host.add(0, 'leader');
   host.add(1, 'leader', 1);
   host.add(2, 'follower', 1);
   host.add(3, 'leader', 2);
@@ -59,7 +57,7 @@ it('E125 the leader of a shard with an older version appends the new one, and re
   expect(host.take()).toEqual([]);
   versions.poll(2010);
   expect(host.take()).toEqual(['1 2']);
-  (host.replicas.get(1) as FakeReplica).machine.clusterVersion = 2;
+  (host.replicas.get(1) as FakeReplica).kv.clusterVersion = 2;
   versions.poll(9000);
   versions.onMap({ clusterVersion: 1 });
   versions.poll(19_000);
@@ -72,7 +70,7 @@ it('E125 a new leader appends the version once it serves, and a replaced one doe
   const replica = host.add(1, 'leader', 1);
   const fake = host.replicas.get(1) as FakeReplica;
   fake.serves = false;
-  versions.onRole(replica);
+  versions.onShardRole(replica);
   versions.poll(1);
   expect(host.take()).toEqual([]);
   fake.serves = true;
@@ -83,7 +81,7 @@ it('E125 a new leader appends the version once it serves, and a replaced one doe
   fake.raft.role = 'leader';
   versions.poll(10_000);
   expect(host.take()).toEqual([]);
-  versions.onRole(replica);
+  versions.onShardRole(replica);
   versions.poll(10_001);
   expect(host.take()).toEqual(['1 2']);
   host.replicas.delete(1);

@@ -9,7 +9,7 @@ function recipientsOfHit(leader: number): number[] {
   const map = { shardIdOfSlot: () => 1, placements: { slotOf: () => 0 } };
   const exchange = new UseExchange({
     nodeId: SELF,
-    host: { replica: () => null },
+    host: { shard: () => null },
     view: { map, state: { settings: [{ name: 'eviction.policy', value: 'lru' }] } },
     peers: { send: (node: number) => recipients.push(node) },
     leaderOf: () => leader,

@@ -25,7 +25,7 @@ class Leader {
       isInDoubt: false,
       nowMs: (): number => ((clusterClock.source = this.source), this.clusterMs),
     };
-    this.log = new LogClock({ clock, clusterClock }, this.machine);
+    this.log = new LogClock({ clock, clusterClock }, this.machine, { isMigrating: false });
   }
 
   restart(lastStampMs: number, clusterMs: number, monoMs: number): void {

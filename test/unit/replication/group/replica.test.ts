@@ -1,7 +1,7 @@
 /** A single-voter replica, from command to reply, with a real Raft core and a real state machine. */
 import { CommandFlag } from '../../../../src/replication/group/index.js';
-import { expect, test } from 'vitest';
-import { ByteReader, ENTRY_HEADER_BYTES, type ByteWriter } from '../../../../src/foundation/base/index.js';
+import { expect, test, vi } from 'vitest';
+import { ByteReader, ENTRY_HEADER_BYTES } from '../../../../src/foundation/base/index.js';
 import { putBytes } from '../../../../src/shard/protocol/index.js';
 import { ENTRY_COMMANDS_MAX } from '../../../../src/replication/group/writes/write-batch.js';
 import {
@@ -320,25 +320,11 @@ test('E32 while apply lags far behind commit, new writes are rejected instead of
 
 test('apply stops when its time slice is used up, and reports that work remains', () => {
   let applied = 0;
-  const t: ReplicaUnderTest = new ReplicaUnderTest(
-    [1],
-    {},
-    {
-      apply: () => {
-        applied++;
-        t.world.run(5); // each entry takes 5 ms
-      },
-      timestampMs: () => 0,
-      stateHash: () => '',
-      snapshot: () => ({ next: () => null, release: () => undefined }),
-      discardState: () => undefined,
-      loader: () => ({ push: () => undefined, finish: () => undefined, drop: () => undefined }),
-      read: (_bytes: Uint8Array, _start: number, _end: number, _nowMs: number, _out: ByteWriter) =>
-        'done' as const,
-      readAt: () => 'done' as const,
-      nextDueMs: () => Infinity,
-    },
-  ).lead();
+  const t = new ReplicaUnderTest().lead();
+  t.kv.apply = () => {
+    applied++;
+    t.world.run(5); // each entry takes 5 ms
+  };
   const sink = new RecordingSink();
   for (let i = 0; i < 4; i++) {
     write(t, sink, i, setCommand('a', '1'));
@@ -354,25 +340,13 @@ test('apply stops when its time slice is used up, and reports that work remains'
 });
 
 test('a batch of reads with large replies runs in order over several turns, and reports that work remains', () => {
-  const t: ReplicaUnderTest = new ReplicaUnderTest(
-    [1],
-    {},
-    {
-      apply: () => undefined,
-      timestampMs: () => 0,
-      stateHash: () => '',
-      snapshot: () => ({ next: () => null, release: () => undefined }),
-      discardState: () => undefined,
-      loader: () => ({ push: () => undefined, finish: () => undefined, drop: () => undefined }),
-      read: (_bytes: Uint8Array, _start: number, _end: number, _nowMs: number, out: ByteWriter) => {
-        putBytes(out, new Uint8Array(100_000));
-        t.world.run(5); // each read takes 5 ms
-        return 'done' as const;
-      },
-      readAt: () => 'done' as const,
-      nextDueMs: () => Infinity,
-    },
-  ).lead();
+  const t = new ReplicaUnderTest().lead();
+  vi.spyOn(t.kv, 'wasReadShort', 'get').mockReturnValue(false);
+  t.kv.read = (_bytes, _start, _end, _nowMs, out) => {
+    putBytes(out, new Uint8Array(100_000));
+    t.world.run(5); // each read takes 5 ms
+    return 'done';
+  };
   const tokens: number[] = [];
   const sink = { onResult: (token: number) => tokens.push(token), onRejected: () => undefined };
   for (let i = 0; i < 4; i++) t.replica.submitRead(getCommand('a'), 0, getCommand('a').length, sink, i);

@@ -1,7 +1,7 @@
 /** The metrics of sessions, which are read from the shards at scrape time. */
 import { expect, test } from 'vitest';
 import { ByteWriter, type Counter, MetricsRegistry } from '../../../../src/foundation/base/index.js';
-import type { Replica } from '../../../../src/replication/group/index.js';
+import type { ShardReplica } from '../../../../src/replication/shard-replica/index.js';
 import { createHostMetrics } from '../../../../src/replication/host/host-metrics.js';
 import { ConnectionTag } from '../../../../src/shard/protocol/index.js';
 import { incrCommand, RecordingSink } from '../../../support/loop/commands.js';
@@ -21,11 +21,12 @@ function scraped(registry: MetricsRegistry, wanted: string): number {
 function leaderWithMetrics(): { t: ReplicaUnderTest; registry: MetricsRegistry } {
   const t = new ReplicaUnderTest().lead();
   const registry = new MetricsRegistry();
-  const replicas = new Map<number, Replica>([[1, t.replica]]);
+  const replicas = new Map<number, ShardReplica>([[1, t.replica]]);
   const { clock, store } = t.host;
   createHostMetrics({
     metrics: registry,
     replicas,
+    shards: replicas,
     clock,
     store,
     clusterClock: { rows: () => [], isAgreed: true, aheadOfOwnMs: 0 },

@@ -15,12 +15,12 @@ it.each([
     const replies: ((outcome: { kind: string }) => void)[] = [];
     const replicas = [1, 2].map((group) => ({
       group,
-      machine: {},
+      kv: { bytes: 0, memoryBytes: 0, databaseStats: () => [] },
       raft: {},
       checkpoints: { written: 0, pointers: [], request: (reply: (typeof replies)[0]) => replies.push(reply) },
     }));
     const operations = new RedisOperations({
-      host: { all: () => replicas, loading: { progress: () => null } },
+      host: { all: () => replicas, shards: () => replicas, loading: { progress: () => null } },
       view: { state: {}, map: EMPTY_SHARD_MAP },
       memory: { ownLimits: {}, clusterSettings: {} },
       metrics: { sum: () => 0 },

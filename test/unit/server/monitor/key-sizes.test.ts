@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 
-import type { Machine } from '../../../../src/replication/group/index.js';
+import type { Kv } from '../../../../src/shard/kv/index.js';
 import { sampleKeySizes, spreadOverSample } from '../../../../src/server/monitor/key-sizes.js';
 import { chargeOf, type Item } from '../../../../src/shard/store/index.js';
 
@@ -19,9 +19,10 @@ function sampleBeside(otherBytes: number) {
   };
   const machine = {
     databaseStats: () => [{ database: 0, items: KEYS }],
-    memory: { charge: SMALL_BYTES + otherBytes },
+    charge: SMALL_BYTES + otherBytes,
+    visitHuge: () => undefined,
     sweep,
-  } as unknown as Machine;
+  } as unknown as Kv;
   return { sizes: sampleKeySizes(machine, 100, () => 'small', 1000), visited };
 }
 

@@ -1,5 +1,5 @@
 /**
- * Trial runs of large writes. test/unit/replication/group/writes/key-claims.test.ts compares their results with every
+ * Trial runs of large writes. test/unit/replication/shard-replica/memory/key-claims.test.ts compares their results with every
  * command's real growth.
  */
 import { afterEach, expect, test } from 'vitest';

@@ -1,5 +1,6 @@
 /** When a checkpoint is due, based on the bytes, entries and work since the previous checkpoint started. */
 import { expect, test } from 'vitest';
+import { NO_SIZE } from '../../../../../src/replication/group/machine.js';
 import {
   CheckpointDue,
   ReplicaCheckpoints,
@@ -62,14 +63,13 @@ test.each([
 
 /** A shard of 64 MiB that is dropping orphaned keys. `started` has `isRoutine` for each checkpoint. */
 function migratingShard() {
-  const memory = {
+  const size = {
+    ...NO_SIZE,
     bytes: 2 ** 26,
-    budget: { bytesMax: 0 },
-    ownership: { next: null },
-    isDroppingOrphans: true,
+    isDroppingMigrated: true,
   };
   const clock = { nowMs: 0, monoMs: () => clock.nowMs };
-  const replica = { group: 1, id: 1, machine: { memory } };
+  const replica = { group: 1, id: 1, size };
   const limits = { ...LIMITS, logBytesMax: 0 };
   const checkpoints = new ReplicaCheckpoints(replica as never, { clock } as never, null as never, limits);
   const started: unknown[] = [];
@@ -80,13 +80,13 @@ function migratingShard() {
     checkpoints.maybeStart();
     return started;
   };
-  return { memory, apply };
+  return { size, apply };
 }
 
 test('a slot migration postpones a checkpoint, also between two slices', () => {
-  const { memory, apply } = migratingShard();
+  const { size, apply } = migratingShard();
   expect(apply(1, 1500)).toEqual([]);
-  memory.isDroppingOrphans = false;
+  size.isDroppingMigrated = false;
   expect(apply(1, 1000)).toEqual([]);
   expect(apply(1, 1000)).toEqual([false]);
 });

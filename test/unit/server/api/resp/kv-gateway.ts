@@ -19,7 +19,8 @@ import {
 } from '../../../../../src/foundation/base/index.js';
 import { ResultSources } from '../../../../../src/server/gateway/streams/result-sources.js';
 import { ResultStreams } from '../../../../../src/server/gateway/streams/result-streams.js';
-import { ChangeSubscriptions, CommandFlag, isInLog } from '../../../../../src/replication/group/index.js';
+import { CommandFlag, isInLog } from '../../../../../src/replication/group/index.js';
+import { ChangeSubscriptions } from '../../../../../src/replication/shard-replica/index.js';
 import { Gateway, type GatewayDeps } from '../../../../../src/server/gateway/gateway.js';
 import { Request, type GatewayClient, type ShardRange } from '../../../../../src/server/gateway/index.js';
 import type { Pop } from '../../../../../src/server/gateway/request.js';
@@ -135,7 +136,7 @@ export class KvGateway implements ShardDispatcher {
     this.indexes = this.machines.map(() => 0);
     const resyncs = new Counter();
     this.feeds = this.machines.map(
-      (machine) => new ChangeSubscriptions({ machine, servesAnyReads: true }, () => resyncs),
+      (machine) => new ChangeSubscriptions({ kv: machine, servesAnyReads: true }, () => resyncs),
     );
   }
 
@@ -147,8 +148,8 @@ export class KvGateway implements ShardDispatcher {
   get publishingReplicas(): PublishingReplica[] {
     const raft = { role: 'leader', term: 1, termAt: () => 1 } as const;
     return this.machines.map((machine, i) => {
-      if (this.publishing[i]?.machine !== machine)
-        this.publishing[i] = { group: i + 1, appliedIndex: 0, raft, machine };
+      if (this.publishing[i]?.kv !== machine)
+        this.publishing[i] = { group: i + 1, appliedIndex: 0, raft, kv: machine };
       return this.publishing[i];
     });
   }

@@ -4,7 +4,7 @@
  */
 import { afterEach, describe, expect, test, vi } from 'vitest';
 import { SLOT_COUNT, slotOfKey, type ErrorReason } from '../../../../../src/foundation/base/index.js';
-import { WriteAdmission } from '../../../../../src/replication/group/writes/write-admission.js';
+import { WriteAdmission } from '../../../../../src/replication/shard-replica/memory/write-admission.js';
 import { WriteBatchBuilder } from '../../../../../src/replication/group/writes/write-batch.js';
 import { CommandContext } from '../../../../../src/shard/kv/commands/command-context.js';
 import {
@@ -121,7 +121,7 @@ function fill(shard: KvDriver): KvDriver {
 /** Runs a request through a leader's write admission, and applies it if it is admitted. */
 function propose(shard: KvDriver, request: Uint8Array): Shown {
   type Deps = ConstructorParameters<typeof WriteAdmission>;
-  const replica = { machine: shard.kv, appliedIndex: 0 } as unknown as Deps[0];
+  const replica = { kv: shard.kv, appliedIndex: 0 } as unknown as Deps[0];
   const host = { clock: { monoMs: () => 0 }, memoryPressures: new Map() } as unknown as Deps[1];
   let rejection = '';
   const sink = {

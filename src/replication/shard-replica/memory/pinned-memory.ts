@@ -3,8 +3,8 @@
  * may exceed its budget by `pinnedBytesMax`. Beyond that, a leader's writes wait for the checkpoint, and so do a
  * follower's committed entries.
  */
-import type { Kv } from '../../shard/kv/index.js';
-import { SHARD_BYTES_MAX, type Budget } from '../../shard/store/index.js';
+import type { Kv } from '../../../shard/kv/index.js';
+import { SHARD_BYTES_MAX, type Budget } from '../../../shard/store/index.js';
 
 /**
  * The process may exceed `memory.max` by 15%, and these items may use about half of that headroom. A node writes only one

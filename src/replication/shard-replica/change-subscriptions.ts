@@ -6,17 +6,10 @@
  * during a turn (one round of work on the node's replicas, see replication/host/turn-loop.ts), but never while an entry
  * is being applied. While a snapshot is being installed, no reader sees the old state.
  */
-import {
-  EMPTY_BYTES,
-  type ByteWriter,
-  type Counter,
-  type LogIndex,
-  type Term,
-} from '../../foundation/base/index.js';
-import type { ChangeFeed, FeedPosition, FeedResult } from '../../shard/kv/index.js';
+import { EMPTY_BYTES, type ByteWriter, type Counter, type LogIndex } from '../../foundation/base/index.js';
+import type { ChangeFeed, FeedPosition, FeedResult, Kv } from '../../shard/kv/index.js';
 import type { Item } from '../../shard/store/index.js';
 import type { SnapshotSource } from '../../foundation/ports/index.js';
-import type { Machine } from './machine.js';
 
 export type FeedReply =
   | FeedResult
@@ -59,7 +52,7 @@ export interface FeedReader {
 
 /** The part of a replica that this file uses. */
 export interface FeedReplica {
-  readonly machine: Machine;
+  readonly kv: Kv;
   readonly servesAnyReads: boolean;
 }
 
@@ -128,12 +121,10 @@ export class ChangeSubscriptions {
   ) {}
 
   /**
-   * The number of changes that the feed retains, and whether they are the complete history of the shard's keys. Null if
-   * the group has no feed.
+   * The number of changes that the feed retains, and whether they are the complete history of the shard's keys.
    */
-  get kept(): { readonly count: number; readonly isAll: boolean } | null {
+  get kept(): { readonly count: number; readonly isAll: boolean } {
     const { feed } = this;
-    if (feed === undefined) return null;
     return { count: feed.eventCount, isAll: feed.oldest.version === 0 && feed.slotMigrations.length === 0 };
   }
 
@@ -142,11 +133,11 @@ export class ChangeSubscriptions {
   }
 
   /**
-   * Opens a reader for the group's changes. Returns null if there are too many readers or the group has no feed (the
-   * meta group has none). `onMore` must return quickly, because it runs inside the host's turn.
+   * Opens a reader for the group's changes. Returns null if there are too many readers.
+   * `onMore` must return quickly, because it runs inside the host's turn.
    */
   open(onMore: () => void): FeedReader | null {
-    if (this.feed === undefined || this.readers.size >= READERS_MAX) return null;
+    if (this.readers.size >= READERS_MAX) return null;
     const reader = new Reader(this, onMore);
     this.readers.add(reader);
     return reader;
@@ -154,21 +145,11 @@ export class ChangeSubscriptions {
 
   // ---- called by the replica -----------------------------------------------------------------------------------
 
-  /** Restarts the feed at this entry, after the state was loaded from a checkpoint or a snapshot. */
-  place(index: LogIndex, term: Term): void {
-    this.feed?.restartAt(index, term);
-  }
-
-  /** Advances the feed past an entry that doesn't change the state machine. */
-  pass(index: LogIndex, term: Term): void {
-    this.feed?.advance(index, term);
-  }
-
   /** Notifies waiting readers after entries were applied in this turn. */
   afterSlice(): void {
     const { feed } = this;
     if (this.hasRejectedForPause) return this.onAvailability();
-    if (feed === undefined || (feed.version <= this.leastVersion && feed.index < this.leastIndex)) return;
+    if (feed.version <= this.leastVersion && feed.index < this.leastIndex) return;
     this.call((reader) => feed.version > reader.pastVersion || feed.index >= reader.fromIndex);
   }
 
@@ -217,11 +198,11 @@ export class ChangeSubscriptions {
   }
 
   itemOf(hash: number, version: number, into: Item): boolean {
-    return this.replica.machine.itemOf?.(hash, version, into) ?? false;
+    return this.replica.kv.itemOf(hash, version, into);
   }
 
   fieldsOf(version: number): Uint8Array {
-    return this.feed?.fields?.of(version) ?? EMPTY_BYTES;
+    return this.feed.fields?.of(version) ?? EMPTY_BYTES;
   }
 
   get newest(): FeedPosition | null {
@@ -244,7 +225,7 @@ export class ChangeSubscriptions {
 
   takeState(): FeedState | null {
     const feed = this.readable;
-    return feed === null ? null : { position: feed.newest, state: this.replica.machine.snapshot() };
+    return feed === null ? null : { position: feed.newest, state: this.replica.kv.snapshot() };
   }
 
   close(reader: Reader): void {
@@ -252,13 +233,13 @@ export class ChangeSubscriptions {
     this.readers.delete(reader);
   }
 
-  private get feed(): ChangeFeed | undefined {
-    return this.replica.machine.feed;
+  private get feed(): ChangeFeed {
+    return this.replica.kv.feed;
   }
 
   private get readable(): ChangeFeed | null {
-    const isPaused = this.replica.machine.isPaused === true;
+    const isPaused = this.replica.kv.isPaused;
     this.hasRejectedForPause ||= isPaused;
-    return this.replica.servesAnyReads && !isPaused ? (this.feed ?? null) : null;
+    return this.replica.servesAnyReads && !isPaused ? this.feed : null;
   }
 }

@@ -9,7 +9,7 @@
 import { equalBytes } from '../../../foundation/base/index.js';
 import type { KeyWrite, KeyWriteListener, Kv } from '../../../shard/kv/index.js';
 import { chargeOf, type ItemRef } from '../../../shard/store/index.js';
-import type { MemoryReservation } from './write-batch.js';
+import type { MemoryReservation } from './reservation.js';
 
 /** What writes add to a shard, either in bytes or in items. */
 export class Amount {

@@ -5,7 +5,7 @@ import {
   BackgroundWork,
   BATCH_STEPS,
   batchesInFlightMax,
-} from '../../../../src/replication/group/writes/background-work.js';
+} from '../../../../src/replication/shard-replica/background/background-work.js';
 import type { FeedCapacity } from '../../../../src/shard/kv/index.js';
 
 const KIB = 1024;

@@ -18,7 +18,7 @@ import { SMALL_ITEMS_BYTES_MAX } from '../../../../../src/shard/store/table/segm
 import {
   ADMISSION_WAIT_MS,
   EVICT_COUNT_MAX,
-} from '../../../../../src/replication/group/writes/write-admission.js';
+} from '../../../../../src/replication/shard-replica/memory/write-admission.js';
 import { SHARD_BYTES_MAX } from '../../../../../src/shard/store/eviction/budget.js';
 import {
   call,

@@ -8,8 +8,8 @@ import {
 } from '../../../foundation/base/index.js';
 import { Tag } from '../../../shard/protocol/index.js';
 import { encodeRedeliver } from '../../../shard/kv/index.js';
-import type { CommandSink } from '../commands.js';
-import type { ReplicaContext } from '../replica-context.js';
+import type { CommandSink } from '../../group/index.js';
+import type { ShardContext } from '../shard-context.js';
 
 /**
  * A pop (such as LPOP) is unacknowledged until the client's node confirms that it delivered the reply. If that node is
@@ -34,14 +34,14 @@ export class Redelivery implements CommandSink {
   private readonly silences = new Map<number, { heardAt: LogIndex; sinceMs: MonoMs }>();
 
   constructor(
-    private readonly replica: ReplicaContext,
+    private readonly replica: ShardContext,
     private readonly redelivered: Counter,
     /** Submits a command to the replica. The result is delivered to `onResult`. */
     private readonly submit: (command: ByteWriter) => void,
   ) {}
 
   get isBusy(): boolean {
-    return (this.replica.machine.unacknowledgedPops?.size ?? 0) > 0;
+    return this.replica.kv.unacknowledgedPops.size > 0;
   }
 
   /** Called when this replica becomes leader. */
@@ -51,17 +51,14 @@ export class Redelivery implements CommandSink {
 
   tick(nowMs: MonoMs): void {
     const { silences, replica } = this;
-    const sessions = replica.machine.unacknowledgedPops;
-    if (sessions === undefined || sessions.size + silences.size === 0 || !replica.serves) return;
+    const sessions = replica.kv.unacknowledgedPops;
+    if (sessions.size + silences.size === 0 || !replica.serves) return;
     for (const session of silences.keys()) if (!sessions.has(session)) silences.delete(session);
     for (const [session, { heardAt }] of sessions) {
       const silence = silences.get(session);
       if (silence?.heardAt === heardAt) {
         if (nowMs - silence.sinceMs < REDELIVER_AFTER_MS) continue;
-        if (
-          replica.machine.isResumable?.(session) === true &&
-          nowMs - silence.sinceMs < RESUMABLE_REDELIVER_AFTER_MS
-        )
+        if (replica.kv.isResumable(session) && nowMs - silence.sinceMs < RESUMABLE_REDELIVER_AFTER_MS)
           continue;
         const command = new ByteWriter(32);
         encodeRedeliver(command, session, heardAt);

@@ -9,7 +9,7 @@
 import { ByteReader, ByteWriter } from '../../../foundation/base/index.js';
 import type { FeedCapacity } from '../../../shard/kv/index.js';
 import { Tag } from '../../../shard/protocol/index.js';
-import type { CommandSink } from '../commands.js';
+import type { CommandSink } from '../../group/index.js';
 
 /** The work in one batch, which removes about 500 keys. */
 export const BATCH_STEPS = 40_000;

@@ -17,8 +17,7 @@ import {
 import type { Clock } from '../../../foundation/ports/index.js';
 import { encodeDropOrphans } from '../../../shard/protocol/index.js';
 import { endMsOf, expiredFieldCount, Item, type ItemRef } from '../../../shard/store/index.js';
-import type { HostServices } from '../host-services.js';
-import type { ReplicaContext } from '../replica-context.js';
+import { type HostServices, type ReplicaContext } from '../../group/index.js';
 import {
   BATCH_KEY_BYTES,
   BATCH_STEPS,

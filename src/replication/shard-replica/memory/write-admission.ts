@@ -68,20 +68,23 @@ import {
 } from '../../../shard/kv/index.js';
 import { isLargestBudget, SHARD_BYTES_MAX, type Budget, type ItemRef } from '../../../shard/store/index.js';
 import { isWriteOp, Op, Tag } from '../../../shard/protocol/index.js';
-import { NO_QUEUE, NO_REPLY, type CommandSink } from '../commands.js';
-import type { HostServices } from '../host-services.js';
-import { shardBytesMax } from '../pinned-memory.js';
-import type { ReplicaContext } from '../replica-context.js';
-import { Amounts, type Amount, type KeyClaims } from './key-claims.js';
-import { MemoryCeiling } from './memory-ceiling.js';
-import { MemoryReservations } from './memory-reservations.js';
 import {
+  NO_QUEUE,
+  NO_REPLY,
+  type Admission,
+  type CommandSink,
+  type HostServices,
   pickBatch,
   withLeadingCommand,
   withReservation,
-  type MemoryReservation,
   type WriteBatch,
-} from './write-batch.js';
+} from '../../group/index.js';
+import { shardBytesMax } from './pinned-memory.js';
+import type { ShardContext } from '../shard-context.js';
+import { Amounts, type Amount, type KeyClaims } from './key-claims.js';
+import { MemoryCeiling } from './memory-ceiling.js';
+import type { MemoryReservation } from './reservation.js';
+import { MemoryReservations } from './memory-reservations.js';
 
 /** How long a command waits for memory. */
 export const ADMISSION_WAIT_MS = 1000;
@@ -161,7 +164,7 @@ interface BatchGrowth {
   writes: number;
 }
 
-export class WriteAdmission implements CommandSink {
+export class WriteAdmission implements Admission, CommandSink {
   private waiting: WaitingBatch[] = [];
   private waitingBytes = 0;
   private waitingCount = 0;
@@ -201,9 +204,9 @@ export class WriteAdmission implements CommandSink {
   private outgrownBytes = Infinity;
   /** The shard's budget may grow before this time, so writes that don't fit wait for it. */
   expectsBudgetUntilMs: MonoMs = Number.NEGATIVE_INFINITY;
-  /** See `Replica.setPossibleBudget`. */
+  /** See `ShardReplica.setPossibleBudget`. */
   possibleBudget: (() => PossibleBudget) | null = null;
-  /** See `Replica.setLeaseLimit`. */
+  /** See `ShardReplica.setLeaseLimit`. */
   leaseLimit: LeaseAmount | null = null;
   /** Whether the node has memory beyond this shard's budget that is unused, or that other shards can free. */
   hasNodeSpareMemory = false;
@@ -229,15 +232,15 @@ export class WriteAdmission implements CommandSink {
   private readonly out = new ByteWriter(256);
 
   constructor(
-    private readonly replica: ReplicaContext,
+    private readonly replica: ShardContext,
     private readonly host: HostServices,
   ) {
-    this.reservations = new MemoryReservations(replica.machine);
+    this.reservations = new MemoryReservations(replica.kv);
     this.ceiling = new MemoryCeiling(host);
   }
 
-  private get memory(): Kv | undefined {
-    return this.replica.machine.memory;
+  private get memory(): Kv {
+    return this.replica.kv;
   }
 
   /** Whether `admit` should be called again, to retry waiting writes or to evict. */
@@ -249,7 +252,7 @@ export class WriteAdmission implements CommandSink {
   get isBusy(): boolean {
     const { memory, reservations } = this;
     if (this.waiting.length > 0 || reservations.evictionsInFlight > 0) return true;
-    if (memory === undefined || memory.evictor === null) return false;
+    if (memory.evictor === null) return false;
     return this.bytesToFree(0) + reservations.excessItems(0) > 0 || this.isOverNextBudget(0);
   }
 
@@ -260,7 +263,7 @@ export class WriteAdmission implements CommandSink {
    */
   prepareBudget(budget: Budget): boolean {
     const nowMs = this.host.clock.monoMs();
-    const memory = this.memory as Kv;
+    const memory = this.memory;
     if (this.next?.budget.version !== budget.version || memory.charge < this.next.charge)
       this.next = { budget, charge: memory.charge, atMs: nowMs };
     const mayEvict = memory.evictor !== null && !this.postponesEviction && !this.isBudgetTemporary;
@@ -276,7 +279,7 @@ export class WriteAdmission implements CommandSink {
   /** How far the shard is sure to exceed its next budget. */
   private get excessOverNextBudget(): { bytes: number; items: number } {
     const { reservations, next } = this;
-    if (next === null || next.budget.version <= (this.memory as Kv).budget.version) return NO_EXCESS;
+    if (next === null || next.budget.version <= this.memory.budget.version) return NO_EXCESS;
     const { bytesMax, itemsMax } = next.budget;
     return {
       bytes: reservations.bytesWith(-reservations.unsureBytes) - (bytesMax || Infinity),
@@ -298,7 +301,7 @@ export class WriteAdmission implements CommandSink {
 
   /** The budget to ask for. Asking again for a stored write would keep that memory from others after its key is gone. */
   get neededMemory(): Readonly<{ bytes: number; items: number }> {
-    if ((this.memory as Kv).charge > this.outgrownBytes) {
+    if (this.memory.charge > this.outgrownBytes) {
       this.needed.bytes = 0;
       this.outgrownBytes = Infinity;
     }
@@ -308,7 +311,7 @@ export class WriteAdmission implements CommandSink {
   /** Records that a write needed a budget of `bytes` and `items`, so that the next memory report asks for it. */
   noteLack(bytes: number, items: number): void {
     const { needed } = this;
-    const { bytesMax, itemsMax } = (this.memory as Kv).budget;
+    const { bytesMax, itemsMax } = this.memory.budget;
     const nowMs = this.host.clock.monoMs();
     if (nowMs - this.lackedAtMs >= LONG_WAIT_MS) needed.bytes = needed.items = 0;
     this.lackedAtMs = nowMs;
@@ -322,7 +325,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   private updateCeiling(): void {
-    if (!this.ceiling.mayChange || this.memory === undefined) return;
+    if (!this.ceiling.mayChange) return;
     const shardBytes = this.isSettled ? this.reservations.bytesWith(0) : Infinity;
     this.ceiling.update(this.replica.configuration, shardBytes);
     if (this.memory.ownership.next !== null) this.ceiling.raiseTo(this.memory.charge);
@@ -370,7 +373,6 @@ export class WriteAdmission implements CommandSink {
     this.due = this.waitsForCheckpoint = this.waitsForEntry = this.waitsForCeiling = this.isSlowed = false;
     this.passing = 'moves';
     const { memory } = this;
-    if (memory === undefined) return batches;
     const { bytesMax, itemsMax } = memory.budget;
     const isUnchecked = bytesMax === 0 && itemsMax === 0 && memory.charge < UNCHECKED_BYTES_MAX;
     this.updateCeiling();
@@ -409,7 +411,8 @@ export class WriteAdmission implements CommandSink {
 
   /** Releases a batch's reservation after the batch was applied or failed to be appended. */
   release({ reservation }: WriteBatch): void {
-    if (this.reservations.release(reservation) && this.waiting.length > 0) this.wake();
+    if (this.reservations.release(reservation as MemoryReservation | null) && this.waiting.length > 0)
+      this.wake();
   }
 
   onApplied(index: LogIndex): void {
@@ -472,7 +475,7 @@ export class WriteAdmission implements CommandSink {
     const { batch } = item;
     const { reservations } = this;
     const reservation = reservations.create();
-    const left = growthLeft(item, this.memory as Kv);
+    const left = growthLeft(item, this.memory);
     this.beginEntry();
 
     const first = item.next;
@@ -494,7 +497,7 @@ export class WriteAdmission implements CommandSink {
       const grows = this.estimate(batch.data, start, end, reservation);
       const basis = grows ? this.refineEstimate(item, start, end, stampMs) : 'bound';
       const mayEvict = grows && basis !== 'unknown' && mayFindVictims;
-      if (mayEvict && !this.isTooLarge((this.memory as Kv).budget) && !this.isTooUnsure) {
+      if (mayEvict && !this.isTooLarge(this.memory.budget) && !this.isTooUnsure) {
         const eviction = this.reserveVictims(
           reservation,
           growth.isEstimate || this.mayEvictEnough ? this.need : NO_NEED,
@@ -546,7 +549,7 @@ export class WriteAdmission implements CommandSink {
    */
   private mustAdvanceTime(): boolean {
     const nowMs = this.host.clock.monoMs();
-    if ((this.memory as Kv).keptCharge === 0 || nowMs - this.advancedAtMs < ADMISSION_WAIT_MS) return false;
+    if (this.memory.keptCharge === 0 || nowMs - this.advancedAtMs < ADMISSION_WAIT_MS) return false;
     this.advancedAtMs = nowMs;
     return true;
   }
@@ -558,7 +561,7 @@ export class WriteAdmission implements CommandSink {
    */
   private makeRoomForAll(left: BatchGrowth, reservation: MemoryReservation): boolean {
     const { need, reservations, bytesMax } = this;
-    const { budget, charge, itemCount } = this.memory as Kv;
+    const { budget, charge, itemCount } = this.memory;
     need.setBound(left.bytes, left.items, left.unsureBytes, left.unsureItems);
     const bytes = left.unsureBytes === 0 ? -Infinity : 2 * (reservations.unsureBytes + left.unsureBytes);
     const hasItems = left.unsureItems > 0 && budget.itemsMax > 0;
@@ -578,15 +581,14 @@ export class WriteAdmission implements CommandSink {
     const { claims } = this.reservations;
     const { request } = claims;
     claims.open(reservation);
-    const grows = growthIn(this.memory as Kv, bytes, start, end, claims);
+    const grows = growthIn(this.memory, bytes, start, end, claims);
     const { scriptBytes, scriptItems, indexBytes } = growth;
     // A prefix limit may give a lower bound. When memory is critical, even an overwrite takes too much of it.
     const isBoundLower = growth.bytes < request.bytes.max + scriptBytes + indexBytes;
     if (growth.isEstimate || isBoundLower || this.ceiling.isCritical) {
       // A write that is sure to exceed its prefix's limit adds nothing, unless a write ahead of it makes room.
       const exceedsPrefix = isBoundLower && request.bytes.max - request.bytes.unsure > growth.bytes;
-      const willFail =
-        exceedsPrefix && this.reservations.writesInTurn === 0 && !(this.memory as Kv).rules.hasTier;
+      const willFail = exceedsPrefix && this.reservations.writesInTurn === 0 && !this.memory.rules.hasTier;
       claims.dropOpen();
       if (willFail) need.reset();
       else this.needBound();
@@ -600,7 +602,7 @@ export class WriteAdmission implements CommandSink {
   /** Lowers `need` to what a trial run adds, if evicting for the bound might free more than `UNSURE_SHARE` too much. */
   private refineEstimate(item: WaitingBatch, start: number, end: number, stampMs: number): Basis {
     const { need } = this;
-    const memory = this.memory as Kv;
+    const memory = this.memory;
     const { trial } = item;
     if (trial === 'bound' || growth.isEstimate || memory.evictor === null) return 'bound';
     if (memory.rules.hasTier || this.ceiling.isCritical || this.isTooLarge(memory.budget)) return 'bound';
@@ -630,7 +632,7 @@ export class WriteAdmission implements CommandSink {
 
   /** Whether the shard's state is what the command will find. */
   private get isNextWrite(): boolean {
-    return this.isSettled && !this.reservations.hasWrites && !(this.memory as Kv).isPaused;
+    return this.isSettled && !this.reservations.hasWrites && !this.memory.isPaused;
   }
 
   private get lacksMemory(): boolean {
@@ -638,7 +640,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   private isWithinSlack(bytes: number, items: number): boolean {
-    const itemsMax = (this.memory as Kv).budget.itemsMax || Infinity;
+    const itemsMax = this.memory.budget.itemsMax || Infinity;
     return bytes <= UNSURE_SHARE * this.bytesMax && items <= Math.ceil(UNSURE_SHARE * itemsMax);
   }
 
@@ -656,7 +658,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   private get bytesMax(): number {
-    const bytesMax = shardBytesMax((this.memory as Kv).budget);
+    const bytesMax = shardBytesMax(this.memory.budget);
     return this.hasCeiling ? Math.min(bytesMax, this.ceiling.bytes) : bytesMax;
   }
 
@@ -692,7 +694,7 @@ export class WriteAdmission implements CommandSink {
   /** Whether making room for the command would evict more than `UNSURE_SHARE` for unsure growth. */
   private get isTooUnsure(): boolean {
     const { reservations, need } = this;
-    const { budget, evictor } = this.memory as Kv;
+    const { budget, evictor } = this.memory;
     if (evictor === null || growth.isEstimate) return false;
     const bytes = this.unsureExcess(reservations.unsureBytes, need.bytes, this.bytesMax);
     const items = this.unsureExcess(reservations.unsureItems, need.items, budget.itemsMax);
@@ -705,7 +707,7 @@ export class WriteAdmission implements CommandSink {
   /** Whether the command lacks memory, and must see what the writes in flight really add before it evicts or fails. */
   private get awaitsRealGrowth(): boolean {
     const { reservations, need } = this;
-    const { budget, isPaused } = this.memory as Kv;
+    const { budget, isPaused } = this.memory;
     const bytes = this.bytesToFree(need.bytes.max);
     const items = reservations.excessItems(need.items.max);
     if (bytes + items === 0 || growth.isEstimate || isPaused) return false;
@@ -724,7 +726,7 @@ export class WriteAdmission implements CommandSink {
         return verdict;
     } else if (this.isHarmlessOverwrite()) return 'admitted';
     if (this.hasWaitedForWrites(item)) return 'OVERLOADED';
-    this.waitsForEntry = (this.memory as Kv).isPaused;
+    this.waitsForEntry = this.memory.isPaused;
     this.passing = 'noWrites';
     return 'waits';
   }
@@ -752,10 +754,10 @@ export class WriteAdmission implements CommandSink {
   private decideByCeiling({ sinceMs }: WaitingBatch): Verdict {
     const { ceiling, reservations } = this;
     const { isCritical } = ceiling;
-    if (!isCritical && reservations.mayOverwrite(this.need.bytes.max) && (this.memory as Kv).addsNothing())
+    if (!isCritical && reservations.mayOverwrite(this.need.bytes.max) && this.memory.addsNothing())
       return 'admitted';
     // Nothing is evicted while an entry is paused.
-    const mayEvictSoon = this.replica.machine.isPaused === true && (this.memory as Kv).evictor !== null;
+    const mayEvictSoon = this.replica.kv.isPaused && this.memory.evictor !== null;
     const isEvicting =
       !isCritical && (reservations.evictionsInFlight > 0 || this.isSearching || mayEvictSoon);
     if ((isEvicting || ceiling.mayEndSoon) && !this.isWaitOver(sinceMs)) {
@@ -781,7 +783,7 @@ export class WriteAdmission implements CommandSink {
 
   private decideByBudget({ sinceMs }: WaitingBatch): Verdict {
     const { reservations, isSettled } = this;
-    const { budget, evictor } = this.memory as Kv;
+    const { budget, evictor } = this.memory;
     if (this.isTooLarge(budget)) {
       const possible = this.possibleBudget?.();
       if (possible === undefined || this.isTooLarge(possible)) return 'TOO_LARGE';
@@ -790,7 +792,7 @@ export class WriteAdmission implements CommandSink {
       if (this.need.bytes.max > possible.obtainableBytes)
         return this.isBudgetTemporary ? 'MEMORY_SHARE_EXCEEDED' : 'OUT_OF_MEMORY';
       this.noteLackOfWrite();
-      this.outgrownBytes = Math.max(shardBytesMax(budget), (this.memory as Kv).charge);
+      this.outgrownBytes = Math.max(shardBytesMax(budget), this.memory.charge);
       return this.awaitBudget(sinceMs) ?? 'MEMORY_SHARE_EXCEEDED';
     }
     const fits = this.fitsBudget;
@@ -798,7 +800,7 @@ export class WriteAdmission implements CommandSink {
     if (isSettled && fits && !this.waitsForCheckpoint) return 'admitted';
     const nowMs = this.host.clock.monoMs();
     const isWaitOver = this.isWaitOver(sinceMs);
-    this.waitsForEntry = !fits && this.replica.machine.isPaused === true;
+    this.waitsForEntry = !fits && this.replica.kv.isPaused;
     if (this.waitsForEntry) return isWaitOver ? 'OVERLOADED' : 'waits';
     const isEvictionOver = isSettled ? !this.mayFreeMemory : evictor === null || this.postponesEviction;
     if (!isWaitOver && !(isSettled && !fits && isEvictionOver)) return 'waits';
@@ -820,7 +822,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   private noteLackOfWrite(): void {
-    const { itemsMax } = (this.memory as Kv).budget;
+    const { itemsMax } = this.memory.budget;
     const { reservations, need } = this;
     this.noteLack(
       reservations.bytesWith(need.bytes.max),
@@ -832,7 +834,7 @@ export class WriteAdmission implements CommandSink {
   private awaitBudget(sinceMs: MonoMs): Verdict | null {
     if (!this.mayBudgetGrow) return null;
     const nowMs = this.host.clock.monoMs();
-    if (!this.isLoading && this.isFilling && (this.memory as Kv).evictor !== null) {
+    if (!this.isLoading && this.isFilling && this.memory.evictor !== null) {
       // If no memory comes, the write evicts after all.
       if (nowMs - sinceMs >= LONG_WAIT_MS - ADMISSION_WAIT_MS || this.hasTooManyBytes) {
         this.evictedAtMs = nowMs;
@@ -841,7 +843,7 @@ export class WriteAdmission implements CommandSink {
       return 'waits';
     }
     if (nowMs - sinceMs < LONG_WAIT_MS) return this.isQueueFull ? 'OVERLOADED' : 'waits';
-    this.finalBudgetVersion = (this.memory as Kv).budget.version;
+    this.finalBudgetVersion = this.memory.budget.version;
     return null;
   }
 
@@ -851,7 +853,7 @@ export class WriteAdmission implements CommandSink {
    */
   private get mayFreeMemory(): boolean {
     const { reservations } = this;
-    if ((this.memory as Kv).evictor === null || this.postponesEviction) return false;
+    if (this.memory.evictor === null || this.postponesEviction) return false;
     if (reservations.evictionsInFlight > 0) return true;
     // A script runs even when memory is full. If it waited, so would every script that takes jobs from a full queue.
     if (growth.isEstimate) return false;
@@ -894,7 +896,7 @@ export class WriteAdmission implements CommandSink {
   }
 
   private get mayBudgetGrow(): boolean {
-    const { budget } = this.memory as Kv;
+    const { budget } = this.memory;
     const isExpected = this.hasNodeSpareMemory || this.isLoading || this.isBudgetTemporary;
     return isExpected && budget.version > this.finalBudgetVersion;
   }
@@ -904,7 +906,7 @@ export class WriteAdmission implements CommandSink {
    * least as large.
    */
   private mayPassWhileFull(): boolean {
-    return (this.memory as Kv).mayWriteToDisk() || this.isHarmlessOverwrite();
+    return this.memory.mayWriteToDisk() || this.isHarmlessOverwrite();
   }
 
   private isHarmlessOverwrite(): boolean {
@@ -912,7 +914,7 @@ export class WriteAdmission implements CommandSink {
     if (!this.isSettled || reservations.isPinnedExcess(0)) return false;
     const { bytes, items } = this.need;
     if (bytes.max === 0 && items.max === 0) return true;
-    return reservations.mayOverwrite(bytes.max) && (this.memory as Kv).addsNothing();
+    return reservations.mayOverwrite(bytes.max) && this.memory.addsNothing();
   }
 
   private reject(batch: WriteBatch, i: number, reason: ErrorReason, start: number, end: number): void {
@@ -935,7 +937,7 @@ export class WriteAdmission implements CommandSink {
   /** Moves the commands that don't have to wait from the waiting batches to `admitted`, and rejects the withdrawn ones. */
   private withPassing(admitted: readonly WriteBatch[], stampMs: number): readonly WriteBatch[] {
     const { reservations } = this;
-    const line = new WaitingLine(this.replica.machine as KeyHasher);
+    const line = new WaitingLine(this.replica.kv);
     for (const item of this.waiting) {
       const { batch, next, offset } = item;
       const reservation = reservations.create();
@@ -984,7 +986,7 @@ export class WriteAdmission implements CommandSink {
   /** Whether the command may pass other clients' commands. If so, `need` is what it has to reserve. */
   private mayPass(bytes: Uint8Array, start: number, end: number, line: WaitingLine): boolean {
     if (this.passing === 'noWrites' && isWriteOp(bytes[start] as number)) return false;
-    const grows = growthIn(this.memory as Kv, bytes, start, end);
+    const grows = growthIn(this.memory, bytes, start, end);
     this.needBound();
     if (grows)
       return this.passing === 'movesAndOverwrites' && !this.ceiling.isCritical && this.isHarmlessOverwrite();
@@ -1013,7 +1015,7 @@ export class WriteAdmission implements CommandSink {
   private get mayEvictEnough(): boolean {
     const lackedBytes = this.bytesToFree(this.need.bytes.max);
     if (lackedBytes === 0) return true;
-    const memory = this.memory as Kv;
+    const memory = this.memory;
     // The count is incomplete while a rule scans its keys.
     if (this.evictableBytes < 0)
       this.evictableBytes = memory.rules.list.some(({ usage }) => usage.isScanning)
@@ -1032,9 +1034,9 @@ export class WriteAdmission implements CommandSink {
     let bytes = this.bytesToFree(need.bytes.max);
     let items = reservations.excessItems(need.items.max);
     if (bytes === 0 && items === 0 && atLeast.bytes <= 0 && atLeast.items <= 0) return 'notTried';
-    const { evictor, budget } = this.memory as Kv;
+    const { evictor, budget } = this.memory;
     if (evictor === null || !this.isSettled) return 'notTried';
-    if (this.replica.machine.isPaused === true || this.postponesEviction) return 'notTried';
+    if (this.replica.kv.isPaused || this.postponesEviction) return 'notTried';
     bytes -= this.unsureExcess(reservations.unsureBytes, need.bytes, this.bytesMax);
     items -= Math.ceil(this.unsureExcess(reservations.unsureItems, need.items, budget.itemsMax));
     bytes = Math.max(bytes, atLeast.bytes);
@@ -1069,7 +1071,7 @@ export class WriteAdmission implements CommandSink {
    * shard, and would be next before the coordinator has noticed, even if it is the node's busiest key.
    */
   private isWorthMoreMemory(freedBytes: number, neededBytes: number): boolean {
-    const { budget, evictor } = this.memory as Kv;
+    const { budget, evictor } = this.memory;
     const isLarge = freedBytes - neededBytes > LARGE_VICTIM_RATIO * (budget.bytesMax || Infinity);
     if (!isLarge || evictor === null || !this.mayBudgetGrow || this.isBudgetTemporary) return false;
     return evictor.marginalValue(this.host.clock.monoMs(), freedBytes, 0) > this.spareMemoryValue;
@@ -1080,7 +1082,7 @@ export class WriteAdmission implements CommandSink {
     const batch = this.withLimits(admitted, stampMs, reservation);
     if (this.victims.length === 0) return withReservation(batch, stampMs, reservation);
     this.out.reset();
-    (this.memory as Kv).encodeEviction(this.victims, this.out);
+    this.memory.encodeEviction(this.victims, this.out);
     return withLeadingCommand(batch, this.out, this, stampMs, reservation);
   }
 
@@ -1089,7 +1091,7 @@ export class WriteAdmission implements CommandSink {
     const { leaseLimit, reservations, out } = this;
     if (leaseLimit === null || reservation.writesInTurn + reservation.passedWrites === 0) return batch;
     // Most entries can't reach the limit, and don't have to carry it. There is no telling what a script stores.
-    const { leases, results } = this.memory as Kv;
+    const { leases, results } = this.memory;
     const isNear =
       2 * (Math.max(leases.bytes, results.bytes) + reservations.bytes) > leaseLimit.bytes ||
       2 * (Math.max(leases.items, results.items) + reservations.items) > leaseLimit.items;

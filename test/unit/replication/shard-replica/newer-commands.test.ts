@@ -1,16 +1,16 @@
 /** A leader keeps commands that are newer than the cluster version out of its log. */
 import { expect, it } from 'vitest';
-import { appendCommand, ByteReader, ByteWriter } from '../../../../../src/foundation/base/index.js';
+import { appendCommand, ByteReader, ByteWriter } from '../../../../src/foundation/base/index.js';
 import {
   beginNestedCommands,
   beginTransaction,
   COMMAND_HEADER_BYTES,
   finishTransaction,
   KvError,
-} from '../../../../../src/shard/protocol/index.js';
-import { commandNamed, createKv, versionErrorOf } from '../../../../../src/shard/kv/index.js';
-import { ReplicaUnderTest } from '../../../../support/loop/replica.js';
-import { cmd, DEFAULTS, showResult, type Shown } from '../../../shard/kv/kv-driver.js';
+} from '../../../../src/shard/protocol/index.js';
+import { commandNamed, createKv, versionErrorOf } from '../../../../src/shard/kv/index.js';
+import { ReplicaUnderTest } from '../../../support/loop/replica.js';
+import { cmd, DEFAULTS, showResult, type Shown } from '../../shard/kv/kv-driver.js';
 
 const UNKNOWN_OP = 150;
 const SET = cmd.set('newer', 'value');

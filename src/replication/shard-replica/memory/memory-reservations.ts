@@ -1,10 +1,9 @@
 /** A leader's account of the memory that its proposals will take and free (write-admission.ts). */
 import { mayMoveValues, type Kv } from '../../../shard/kv/index.js';
 import type { Budget } from '../../../shard/store/index.js';
-import type { Machine } from '../machine.js';
-import { pinnedBytesMax, shardBytesMax } from '../pinned-memory.js';
+import { pinnedBytesMax, shardBytesMax } from './pinned-memory.js';
 import { Amounts, KeyClaims } from './key-claims.js';
-import type { MemoryReservation } from './write-batch.js';
+import type { MemoryReservation } from './reservation.js';
 
 /**
  * Eviction-only entries follow each other until this fraction of the shard's items is being evicted. Beyond that, the
@@ -36,7 +35,7 @@ export class MemoryReservations {
   /** The writes behind this budget in the log must fit into it, although it may not be applied yet. */
   proposedBudget: Budget | null = null;
 
-  constructor(private readonly machine: Machine) {}
+  constructor(private readonly memory: Kv) {}
 
   /** What the writes in flight may add. */
   get bytes(): number {
@@ -207,9 +206,5 @@ export class MemoryReservations {
 
   bytesWith(more: number): number {
     return this.memory.charge + this.bytes - this.freedBytes + more;
-  }
-
-  private get memory(): Kv {
-    return this.machine.memory as Kv;
   }
 }

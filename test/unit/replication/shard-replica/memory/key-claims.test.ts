@@ -3,8 +3,8 @@
  * recording's small values and on large ones.
  */
 import { afterEach, expect, test } from 'vitest';
-import { KeyClaims, type Amounts } from '../../../../../src/replication/group/writes/key-claims.js';
-import type { MemoryReservation } from '../../../../../src/replication/group/writes/write-batch.js';
+import { KeyClaims, type Amounts } from '../../../../../src/replication/shard-replica/memory/key-claims.js';
+import type { MemoryReservation } from '../../../../../src/replication/shard-replica/memory/reservation.js';
 import { DATA_COMMAND_LIST, growth, growthOf } from '../../../../../src/shard/kv/index.js';
 import { mayMove } from '../../../../../src/shard/kv/commands/growth.js';
 import { DENSE_BYTES } from '../../../../../src/shard/store/index.js';

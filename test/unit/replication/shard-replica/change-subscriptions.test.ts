@@ -141,7 +141,7 @@ test('a stopped replica reports that to waiting readers and to later requests', 
   expect(follower.drain(1000)).toBe('unavailable');
   const reader = replica.feed.open(() => undefined);
   expect(reader?.takeState()).toBeNull();
-  expect(replica.machine.feed?.memoryBytes).toBe(0);
+  expect(replica.kv.feed?.memoryBytes).toBe(0);
 });
 
 test('a shard’s readers are counted and limited; a closed reader is never notified', () => {
@@ -186,7 +186,7 @@ test('metrics report how much of the feed is retained', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 10 });
   const leader = scene.hosts.leader(GROUP);
   scene.write(leader, 20);
-  const { feed } = leader.replica(GROUP).machine;
+  const { feed } = leader.replica(GROUP).kv;
   const valueOf = (name: string): unknown =>
     leader.metrics
       .list()

@@ -4,7 +4,7 @@
  */
 import { MemoryPressure, type MonoMs, type NodeId } from '../../../foundation/base/index.js';
 import type { Configuration } from '../../raft/index.js';
-import type { HostServices } from '../host-services.js';
+import type { HostServices } from '../../group/index.js';
 
 /** For this long after the pressure has risen, writes wait instead of failing, because it may be only garbage. */
 const COLLECTION_MS = 1000;

@@ -2,9 +2,9 @@
 import { expect, test, vi } from 'vitest';
 
 import { appendCommand, beginEntry, ByteWriter, finishEntry } from '../../../../src/foundation/base/index.js';
-import { LockQueue } from '../../../../src/replication/group/lock-queue.js';
+import { LockQueue } from '../../../../src/replication/shard-replica/lock-queue.js';
 import type { CommandSink, HostServices } from '../../../../src/replication/group/index.js';
-import type { ReplicaContext } from '../../../../src/replication/group/replica-context.js';
+import type { ShardContext } from '../../../../src/replication/shard-replica/shard-context.js';
 import { isLockedResult, markAsBatch, PartFlag } from '../../../../src/shard/protocol/index.js';
 import { EntryKind, type Entry } from '../../../../src/replication/raft/index.js';
 import { cmd, KvDriver } from '../../shard/kv/kv-driver.js';
@@ -21,7 +21,7 @@ function entryOf(command: Uint8Array = cmd.get('a')): Pick<Entry, 'kind' | 'data
 function createQueue(unapplied: readonly Uint8Array[] = []) {
   const shard = new KvDriver();
   const replica = {
-    machine: shard.kv,
+    kv: shard.kv,
     raft: {
       role: 'leader',
       lastIndex: unapplied.length,
@@ -37,7 +37,7 @@ function createQueue(unapplied: readonly Uint8Array[] = []) {
     metrics: { lockWaits: { inc() {} }, lockTimeouts: { inc() {} } },
   };
   const pass = vi.fn<() => void>();
-  const queue = new LockQueue(replica as unknown as ReplicaContext, host as unknown as HostServices, pass);
+  const queue = new LockQueue(replica as unknown as ShardContext, host as unknown as HostServices, pass);
   const apply = (command: Uint8Array): void => {
     shard.run(command);
     replica.appliedIndex++;

@@ -47,14 +47,19 @@ import {
   LOCKED_KEY_NAME_BYTES_MAX,
   LockTable,
   transactionKeyOf,
-  type KeyHasher,
   type LockSet,
   type ShardTransactions,
 } from '../../shard/kv/index.js';
 import { EntryKind } from '../raft/index.js';
-import { CommandFlag, NO_QUEUE, SHARED_QUEUE, withFlag, type CommandSink } from './commands.js';
-import type { HostServices } from './host-services.js';
-import type { ReplicaContext } from './replica-context.js';
+import {
+  CommandFlag,
+  NO_QUEUE,
+  SHARED_QUEUE,
+  withFlag,
+  type CommandSink,
+  type HostServices,
+} from '../group/index.js';
+import type { ShardContext } from './shard-context.js';
 
 /** The timeout of a command that has no deadline. It is longer than it takes to resolve a dead coordinator's locks. */
 const OWN_TIMEOUT_MS = 5000;
@@ -213,7 +218,7 @@ export class LockQueue {
   private shortCheck: 'none' | 'scheduled' | 'due' = 'none';
 
   constructor(
-    private readonly replica: ReplicaContext,
+    private readonly replica: ShardContext,
     private readonly host: HostServices,
     private readonly pass: PassCommand,
   ) {}
@@ -221,8 +226,8 @@ export class LockQueue {
   /** Whether the leader must pass this command to `take`. */
   isNeededFor(op: number): boolean {
     if (op === Op.prepare) return true;
-    const { transactions } = this.replica.machine;
-    if (transactions === undefined || !(transactions.isUsed || this.inheritsPrepare)) return this.isBusy;
+    const { transactions } = this.replica.kv;
+    if (!(transactions.isUsed || this.inheritsPrepare)) return this.isBusy;
     return transactions.hasLocks || this.isBusy || !this.isSettled;
   }
 
@@ -231,7 +236,7 @@ export class LockQueue {
   }
 
   private get transactions(): ShardTransactions {
-    return this.replica.machine.transactions as ShardTransactions;
+    return this.replica.kv.transactions;
   }
 
   private get isSettled(): boolean {
@@ -249,8 +254,8 @@ export class LockQueue {
 
   /** Entries that are no longer in memory aren't searched. */
   private hasUnappliedPrepare(): boolean {
-    const { machine, raft, appliedIndex } = this.replica;
-    if (machine.transactions?.isUsed !== false) return false;
+    const { kv, raft, appliedIndex } = this.replica;
+    if (kv.transactions.isUsed) return false;
     for (let index = raft.lastIndex; index > appliedIndex; index--) {
       const entry = raft.recentEntry(index);
       if (entry === null) return false;
@@ -273,12 +278,12 @@ export class LockQueue {
   ): boolean {
     const { replica } = this;
     const op = bytes[start] as number;
-    if (replica.raft.role !== 'leader' || replica.machine.transactions === undefined) return false;
+    if (replica.raft.role !== 'leader') return false;
     if (op === Op.finish) this.onFinish(bytes, start, end);
     // Requests of cross-shard transactions get no connection queue, so that they never wait behind other commands that
     // happen to have the same queue id.
     const queueId = isTransactionOp(op) ? NO_QUEUE : givenQueueId;
-    const needs = footprint.read(replica.machine as KeyHasher, bytes, start, end);
+    const needs = footprint.read(replica.kv, bytes, start, end);
     const isUncertain = needs.isUncertain && (op === Op.prepare || this.mayHaveLocks);
     const isBlocked = this.isLocked(needs, isUncertain);
     if (!isBlocked && !isUncertain && op !== Op.prepare && !this.backlogs.has(queueId)) return false;
@@ -444,13 +449,7 @@ export class LockQueue {
       locks.blocksKey(lock, needs.isRead) ||
       claimed.blocksKey(lock, needs.isRead) ||
       wanted.blocksKey(lock, needs.isRead);
-    const { wantedKey } = footprint.read(
-      this.replica.machine as KeyHasher,
-      command,
-      0,
-      command.length,
-      isContended,
-    );
+    const { wantedKey } = footprint.read(this.replica.kv, command, 0, command.length, isContended);
     if (wantedKey === null) return;
     this.conflictCount++;
     const name = copyBytes(wantedKey, 0, Math.min(wantedKey.length, LOCKED_KEY_NAME_BYTES_MAX));

@@ -1,0 +1,2 @@
+/** The state machine of a shard. */
+export const slots = 16384;
