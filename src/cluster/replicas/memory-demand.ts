@@ -5,7 +5,7 @@
 import type { MonoMs } from '../../foundation/base/index.js';
 import type { MemoryRow } from '../../replication/codec/index.js';
 import { STEP_RATIO } from '../coordinator/index.js';
-import type { ShardReplica } from '../../replication/shard-replica/index.js';
+import type { AdmissionReport } from '../../replication/shard-replica/index.js';
 import type { Kv } from '../../shard/kv/index.js';
 
 /** The intake is about what was added in this time. Older additions fade. */
@@ -49,7 +49,7 @@ export class MemoryDemand {
 
   measureFlow(
     memory: Kv,
-    evicted: ShardReplica['evictedMemory'],
+    evicted: AdmissionReport['evicted'],
     isMigratingSlots: boolean,
     nowMs: MonoMs,
   ): void {

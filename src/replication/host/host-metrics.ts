@@ -103,7 +103,7 @@ export function createHostMetrics(deps: HostMetricsDeps): HostMetrics {
   registry.gaugeValue(
     'shards_out_of_memory',
     'Shards led by this node that rejected writes in the last minute because memory is full',
-    () => [...deps.shards.values()].filter((replica) => replica.isOutOfMemory).length,
+    () => [...deps.shards.values()].filter((replica) => replica.admission.report.isOutOfMemory).length,
   );
   perShard('log_bytes', "Size of the group's log entries in bytes", (r) => store.logBytes(r.group));
   registerShardMetrics(registry, deps.shards);

@@ -3,9 +3,8 @@
  * leader also holds commands back for locks and for memory, and proposes cleanup of its own.
  */
 import type { ErrorReason, LogIndex, MonoMs, Term } from '../../foundation/base/index.js';
-import type { Kv, LeaseAmount } from '../../shard/kv/index.js';
+import type { Kv } from '../../shard/kv/index.js';
 import { maySetExpiry } from '../../shard/protocol/index.js';
-import type { Budget } from '../../shard/store/index.js';
 import {
   CommandFlag,
   isInLog,
@@ -22,7 +21,7 @@ import { BackgroundWork, batchesInFlightMax } from './background/background-work
 import { Redelivery } from './background/redelivery.js';
 import { ChangeSubscriptions } from './change-subscriptions.js';
 import { LockQueue } from './lock-queue.js';
-import { WriteAdmission, type PossibleBudget } from './memory/write-admission.js';
+import { WriteAdmission } from './memory/write-admission.js';
 import { withoutNewerCommands } from './newer-commands.js';
 import type { ShardContext } from './shard-context.js';
 import { ShardSize } from './shard-size.js';
@@ -32,11 +31,6 @@ import { ShardSize } from './shard-size.js';
  * about 0.1 ms.
  */
 const MAINTAIN_ITEMS_MAX = 200;
-/**
- * How long a shard is reported as out of memory after it rejects a write. This is longer than the interval between two
- * metrics scrapes.
- */
-const OUT_OF_MEMORY_MS = 60_000;
 
 /**
  * Sees a leader's writes before the replica does, and may hold them back (server/gateway/blocking/waiters-first.ts).
@@ -96,75 +90,6 @@ export class ShardReplica extends Replica implements ShardContext {
 
   get batchesInFlightMax(): number {
     return batchesInFlightMax(this.isWatched ? this.kv.feed.capacity : null);
-  }
-
-  /** Whether the replica is the leader and has rejected a write in the last minute because memory is full. */
-  get isOutOfMemory(): boolean {
-    return this.serves && this.host.clock.monoMs() - this.admission.rejectedAtMs < OUT_OF_MEMORY_MS;
-  }
-
-  /** The last time that a write didn't fit in this shard's memory budget. */
-  get lackedMemoryAtMs(): MonoMs {
-    return this.admission.lackedAtMs;
-  }
-
-  /** The budget that the writes around that time needed. */
-  get neededMemory(): WriteAdmission['neededMemory'] {
-    return this.admission.neededMemory;
-  }
-
-  get evictedMemory(): WriteAdmission['evicted'] {
-    return this.admission.evicted;
-  }
-
-  /** See `WriteAdmission.prepareBudget`. */
-  prepareBudget(budget: Budget): boolean {
-    return this.admission.prepareBudget(budget);
-  }
-
-  /** Records that a command needed a budget of `bytes` and `items`. */
-  noteLackOfMemory(bytes: number, items: number): void {
-    this.admission.noteLack(bytes, items);
-  }
-
-  /**
-   * Announces that the shard's memory budget may grow before `untilMs`. Until then, a write that doesn't fit waits
-   * instead of being rejected immediately.
-   */
-  expectBudgetUntil(untilMs: MonoMs): void {
-    this.admission.expectsBudgetUntilMs = untilMs;
-  }
-
-  /** `possible` is called for a write that is larger than the shard's whole budget. */
-  setPossibleBudget(possible: () => PossibleBudget): void {
-    this.admission.possibleBudget = possible;
-  }
-
-  /** How many leases the shard accepts (shard/kv/state/leases.ts). Null means any number. */
-  setLeaseLimit(limit: LeaseAmount | null): void {
-    this.admission.leaseLimit = limit;
-  }
-
-  /**
-   * While the node has memory that is unused or that other shards can free, a write waits for it instead of being
-   * rejected. It also waits instead of evicting a very large key that is worth more than `value`, and instead of any
-   * eviction while the node `hasUnused` memory, or `isLoading` a backup or a copy and has room.
-   */
-  setSpareMemory(hasSpare: boolean, isLoading: boolean, value = Infinity, hasUnused = false): void {
-    this.admission.hasNodeUnusedMemory = hasUnused;
-    this.admission.hasNodeSpareMemory = hasSpare;
-    this.admission.spareMemoryValue = value;
-    this.admission.isLoading = isLoading;
-  }
-
-  /** See `setSpareMemory`. */
-  get hasSpareMemory(): boolean {
-    return this.admission.hasNodeSpareMemory;
-  }
-
-  /** Whether writes wait for a larger budget instead of evicting, because a backup or a copy is being loaded. */
-  get keepsLoadedKeys(): boolean {
-    return this.admission.isLoading && this.admission.postponesEviction;
   }
 
   // ---- client commands, submitted between turns ----------------------------------------------------------------

@@ -75,7 +75,7 @@ export class FullShards {
   private reachedLimit(shard: Shard): FullShard['limit'] | null {
     const { replica, kv } = shard;
     if (this.hasNewRejection(replica)) {
-      this.lackedAtMs.set(replica, replica.lackedMemoryAtMs);
+      this.lackedAtMs.set(replica, replica.admission.report.lackedAtMs);
       const wholeBytes = Math.min(chargeBytesMax(this.deps.memory.ownLimits) || Infinity, SHARD_BYTES_MAX);
       const rejection = { neededBytes: neededAfterRejection(shard, wholeBytes), isStuck: false };
       this.rejections.set(replica, rejection);
@@ -90,7 +90,7 @@ export class FullShards {
 
   /** Whether the next write would wait for a larger budget, and the server has enough memory for that. */
   private mayGrow({ replica, kv }: Shard): boolean {
-    if (!replica.hasSpareMemory) return false;
+    if (replica.admission.outlook.spare === 'none') return false;
     const { memory, siblings } = this.deps;
     // A shard that is moving between two processes counts once, as it does for the coordinator.
     const others = new Map([...siblings.replicas, ...memory.replicaMemory].map((one) => [one.group, one]));
@@ -110,7 +110,8 @@ export class FullShards {
   }
 
   private hasNewRejection(replica: ShardReplica): boolean {
-    return replica.isOutOfMemory && replica.lackedMemoryAtMs !== this.lackedAtMs.get(replica);
+    const { report } = replica.admission;
+    return report.isOutOfMemory && report.lackedAtMs !== this.lackedAtMs.get(replica);
   }
 }
 

@@ -23,7 +23,7 @@ import type {
 } from '../store/index.js';
 import type { MessageListener, ReadStatus } from '../protocol/index.js';
 import type { ChangeFeed, FeedLimits } from './feed/feed.js';
-import type { ValueLengths } from './commands/growth.js';
+import type { GrowthEstimate, ValueLengths } from './commands/growth-estimate.js';
 import type { DatabaseStats } from './state/databases.js';
 import type { RetentionCheck } from './state/retained-values.js';
 import type { SessionPops } from './sessions/unacknowledged-pops.js';
@@ -251,11 +251,11 @@ export interface Kv extends StateMachine, ValueLengths {
   /** Writes the command that frees the memory of items which the evictor has chosen. */
   encodeEviction(items: readonly ItemRef[], out: ByteWriter): void;
   /**
-   * These two methods tell whether the request last passed to `growthOf` may run while memory is full. It may if its
+   * These two methods tell whether the request with this growth may run while memory is full. It may if its
    * keys can go straight to disk, or if it needs no more memory. See requests/admission.ts.
    */
-  mayWriteToDisk(): boolean;
-  addsNothing(): boolean;
+  mayWriteToDisk(growth: GrowthEstimate): boolean;
+  addsNothing(growth: GrowthEstimate): boolean;
   /**
    * The charge that a write to the key can reuse, which includes that of an expired value. It is 0 for a value on disk,
    * and while an entry is paused, because the entry's changes may be rolled back.

@@ -19,7 +19,13 @@ export {
 export { EXPIRY_MS_MAX, KEY_TOO_LONG } from './commands/command-context.js';
 export * from './commands/command.js';
 export { encodeLoadPiece, encodeReadRange, encodeStagePiece } from './commands/copies.js';
-export { limitErrorOf, type KeyWrite, type KeyWriteListener, type ValueLengths } from './commands/growth.js';
+export {
+  GrowthEstimate,
+  type KeyWrite,
+  type KeyWriteListener,
+  type ValueLengths,
+} from './commands/growth-estimate.js';
+export { limitErrorOf } from './commands/size-limits.js';
 export { checkDatabase, int32At } from './commands/keys.js';
 export {
   encodeRandomKey,
@@ -136,8 +142,7 @@ export {
 } from './key-sampler.js';
 export {
   commandOfCall,
-  growth,
-  growthOf,
+  estimateGrowth,
   limitGrowth,
   mayMoveValues,
   versionErrorOf,

@@ -70,6 +70,7 @@ import {
   type MessageListener,
   type ReadStatus,
 } from '../protocol/index.js';
+import type { GrowthEstimate } from './commands/growth-estimate.js';
 import { addsNothing, mayWriteToDisk } from './requests/admission.js';
 import { realGrowthOf, type RealGrowth } from './requests/trial-run.js';
 import { ChangeFeed, type FeedLimits } from './feed/feed.js';
@@ -685,13 +686,13 @@ class ShardKv implements Kv, LocalState {
     encodeEvict(out, items, POLICY_PARTS[this.policy].scope);
   }
 
-  mayWriteToDisk(): boolean {
-    return mayWriteToDisk(this.state);
+  mayWriteToDisk(growth: GrowthEstimate): boolean {
+    return mayWriteToDisk(growth, this.state);
   }
 
-  addsNothing(): boolean {
+  addsNothing(growth: GrowthEstimate): boolean {
     // `addsNothing` looks up the key, which would disturb a paused request.
-    return !this.isPaused && addsNothing(this.state);
+    return !this.isPaused && addsNothing(growth, this.state);
   }
 
   storedChargeOf(database: number, hash: number, key: Uint8Array): number {

@@ -6,30 +6,30 @@ function scenario(name: keyof typeof WAIT_SCENARIOS): ArenaOptions {
   return { kind: 'transaction', scenario: name };
 }
 
-const ADMISSION = 'src/replication/shard-replica/memory/write-admission.ts';
+const MEMORY_LINE = 'src/replication/shard-replica/memory/waiting-line.ts';
 
 export const WAIT_MUTANTS: readonly Mutant[] = [
   {
     name: 'memory-waiter-overtaken',
     rule: "a write that waits for memory delays its client's later commands",
     arena: scenario('othersPassMemoryWaiter'),
-    file: ADMISSION,
-    find: 'line.hasQueue(queueId) || ',
+    file: MEMORY_LINE,
+    find: 'ahead.hasQueue(queueId) || ',
     replace: '',
   },
   {
     name: 'memory-waiter-holds-all',
     rule: "other clients' commands pass a write that waits for memory",
     arena: scenario('othersPassMemoryWaiter'),
-    file: ADMISSION,
-    find: 'line.hasQueue(queueId) || ',
+    file: MEMORY_LINE,
+    find: 'ahead.hasQueue(queueId) || ',
     replace: 'queueId !== NO_QUEUE || ',
   },
   {
     name: 'prepare-passes-memory-waiter',
     rule: 'a `prepare` does not pass a waiting write to one of its keys',
     arena: scenario('lockFollowsMemoryWaiter'),
-    file: ADMISSION,
+    file: MEMORY_LINE,
     find: 'bytes[start] !== Op.prepare || ',
     replace: 'true || ',
   },
@@ -37,7 +37,7 @@ export const WAIT_MUTANTS: readonly Mutant[] = [
     name: 'aborted-memory-waiter-stays',
     rule: 'a `finish` ends the wait of its `prepare` for memory',
     arena: scenario('pipelineOutlastsItsBatch'),
-    file: ADMISSION,
+    file: MEMORY_LINE,
     find: 'batch.sinks[i]?.isWithdrawn === true',
     replace: 'false',
   },

@@ -1,5 +1,6 @@
 /** Client behavior while the cluster is unavailable, on real nodes in simulated time. */
 import { expect, onTestFinished, test, vi } from 'vitest';
+import { DECISIONS, type Decision } from '../../../src/replication/shard-replica/memory/decide.js';
 import { WriteAdmission } from '../../../src/replication/shard-replica/memory/write-admission.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';
 
@@ -119,16 +120,18 @@ async function slowEvictions(world: CacheWorld, key: string, forMs: number, wait
   interface Admission {
     readonly replica: { readonly group: number };
     readonly host: { readonly clock: { monoMs(): number } };
-    makeRoomForAll(this: Admission): boolean;
-    decideByBudget(this: Admission, item: { sinceMs: number }): string;
+    readonly estimator: { readonly need: { readonly checksItself: boolean } };
+    admitAll(this: Admission): boolean;
+    decideOn(this: Admission, item: { sinceMs: number }): Decision;
   }
   const prototype = WriteAdmission.prototype as unknown as Admission;
   const [shard, endMs] = [world.shardOfKey(key), world.loop.now() + forMs];
   onTestFinished(() => void vi.restoreAllMocks());
-  vi.spyOn(prototype, 'makeRoomForAll').mockReturnValue(false);
-  vi.spyOn(prototype, 'decideByBudget').mockImplementation(function (this: Admission, { sinceMs }) {
-    if (this.replica.group !== shard || world.loop.now() >= endMs) return 'admitted';
-    return this.host.clock.monoMs() - sinceMs < waitMs ? 'waits' : 'OVERLOADED';
+  vi.spyOn(prototype, 'admitAll').mockReturnValue(false);
+  vi.spyOn(prototype, 'decideOn').mockImplementation(function (this: Admission, { sinceMs }) {
+    if (this.replica.group !== shard || world.loop.now() >= endMs) return DECISIONS.fits;
+    if (this.host.clock.monoMs() - sinceMs < waitMs) return DECISIONS.evictions;
+    return this.estimator.need.checksItself ? DECISIONS.scriptChecksItself : DECISIONS.tooSlow;
   });
 }
 

@@ -9,54 +9,8 @@
 import { equalBytes } from '../../../foundation/base/index.js';
 import type { KeyWrite, KeyWriteListener, Kv } from '../../../shard/kv/index.js';
 import { chargeOf, type ItemRef } from '../../../shard/store/index.js';
+import { Amounts } from './need.js';
 import type { MemoryReservation } from './reservation.js';
-
-/** What writes add to a shard, either in bytes or in items. */
-export class Amount {
-  /** The upper bound, which is reserved. */
-  max = 0;
-  /** The part of `max` that the writes may turn out not to add. */
-  unsure = 0;
-  /** The part of `unsure` that is needed only if a command in flight moves the keys' values elsewhere. */
-  ifMoved = 0;
-  /** What the writes need besides `max`, and get from the values that they replace. */
-  reused = 0;
-
-  reset(): void {
-    this.max = this.unsure = this.ifMoved = this.reused = 0;
-  }
-
-  add({ max, unsure, ifMoved, reused }: Amount): void {
-    this.max += max;
-    this.unsure += unsure;
-    this.ifMoved += ifMoved;
-    this.reused += reused;
-  }
-}
-
-export class Amounts {
-  readonly bytes = new Amount();
-  readonly items = new Amount();
-
-  reset(): void {
-    this.bytes.reset();
-    this.items.reset();
-  }
-
-  add({ bytes, items }: Amounts): void {
-    this.bytes.add(bytes);
-    this.items.add(items);
-  }
-
-  /** Sets amounts that count on no stored value. */
-  setBound(bytes: number, items: number, unsureBytes: number, unsureItems: number): void {
-    this.reset();
-    this.bytes.max = bytes;
-    this.items.max = items;
-    this.bytes.unsure = unsureBytes;
-    this.items.unsure = unsureItems;
-  }
-}
 
 interface Claim {
   readonly owner: MemoryReservation;
@@ -90,7 +44,7 @@ export class KeyClaims implements KeyWriteListener {
   /** The hashes in `evictions`, or null until a claim asks for them. */
   private victimHashes: Set<number> | null = null;
 
-  constructor(private readonly memory: () => Kv) {}
+  constructor(private readonly kv: Kv) {}
 
   /** Whether a command in flight may move a value away from its key without freeing its memory, as RENAME does. */
   get hasMoves(): boolean {
@@ -113,7 +67,7 @@ export class KeyClaims implements KeyWriteListener {
   }
 
   onWrite(write: KeyWrite): void {
-    const hash = this.memory().hash(write.key, 0, write.key.length);
+    const hash = this.kv.hash(write.key, 0, write.key.length);
     const moves = this.moveCount + this.openMoveCount;
     const claim = {
       owner: this.owner,
@@ -229,11 +183,11 @@ export class KeyClaims implements KeyWriteListener {
   }
 
   private hasWrongType({ write, hash }: Claim): boolean {
-    return write.type !== null && this.memory().storedTypeOf(write.database, hash, write.key) !== write.type;
+    return write.type !== null && this.kv.storedTypeOf(write.database, hash, write.key) !== write.type;
   }
 
   private storedBytesOf({ write, hash }: Claim): number {
-    const bytes = this.memory().storedChargeOf(write.database, hash, write.key);
+    const bytes = this.kv.storedChargeOf(write.database, hash, write.key);
     if (bytes === 0 || this.evictions.length === 0) return bytes;
     this.victimHashes ??= new Set(
       this.evictions.flatMap(({ victims }) => victims.map((item) => item.hash >>> 0)),

@@ -17,7 +17,8 @@ export class MemoryCeiling {
   node: NodeId = 0;
   /** The charge that the shard must not exceed. */
   bytes = Infinity;
-  private collectsUntilMs: MonoMs = 0;
+  /** Until this time, a garbage collection may still end the pressure. */
+  collectsUntilMs: MonoMs = 0;
   /** The pressure has become critical during this leadership, and the ceiling hasn't been lowered for that yet. */
   private mustShrink = false;
 
@@ -27,11 +28,6 @@ export class MemoryCeiling {
 
   get isCritical(): boolean {
     return this.pressure === MemoryPressure.critical;
-  }
-
-  /** Whether a garbage collection may still end the pressure. */
-  get mayEndSoon(): boolean {
-    return this.host.clock.monoMs() < this.collectsUntilMs;
   }
 
   /** Whether `update` has anything to do. */
@@ -71,7 +67,7 @@ export class MemoryCeiling {
     if (worst !== this.pressure) this.mustShrink = worst === MemoryPressure.critical;
     if (worst !== this.pressure || this.bytes === Infinity) this.bytes = Math.min(this.bytes, shardBytes);
     this.pressure = worst;
-    if (!this.mustShrink || this.bytes === Infinity || this.mayEndSoon) return;
+    if (!this.mustShrink || this.bytes === Infinity || host.clock.monoMs() < this.collectsUntilMs) return;
     this.bytes = Math.floor(this.bytes * (1 - EVICTED_RATIO));
     this.mustShrink = false;
   }

@@ -91,7 +91,7 @@ const BYTES_PER_SECOND = 96 * 1024 * 1024;
 const THROTTLED_BYTES_PER_SECOND = 24 * 1024 * 1024;
 /**
  * Above this garbage share, the checkpoint is no longer throttled or paused. The threshold is a little below 1/16, the
- * share at which client writes may have to wait for the checkpoint (replication/shard-replica/memory/write-admission.ts).
+ * share at which client writes may have to wait for the checkpoint (replication/shard-replica/memory/decide.ts).
  */
 const GARBAGE_SHARE_URGENT = 1 / 20;
 /** How often a waiting writer checks whether its pace has changed. */

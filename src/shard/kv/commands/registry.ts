@@ -43,7 +43,8 @@ import { CATEGORIES, Command, firstKeyAt, lastKeyAt, type CommandDefinition } fr
 import { COPY_COMMANDS } from './copies.js';
 import { DUMP_COMMANDS } from './dump.js';
 import { GEO_COMMANDS } from './geo.js';
-import { mayGrow, PrefixPlan } from './growth.js';
+import { mayGrow } from './growth.js';
+import { PrefixPlan } from './prefix-plan.js';
 import { KEY_COMMANDS } from './keys.js';
 import { KEYSPACE_COMMANDS } from './keyspace.js';
 import { HASH_EXPIRY_COMMANDS } from './hash-expiry.js';

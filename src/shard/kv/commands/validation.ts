@@ -7,7 +7,7 @@
 import { KNOWN_VERSIONS } from '../../../foundation/base/index.js';
 import { quoted, wrongArityText, type Arguments } from '../../protocol/index.js';
 import type { Command } from './command.js';
-import { limitErrorOf } from './growth.js';
+import { limitErrorOf } from './size-limits.js';
 
 export interface CommandError {
   /** The check that failed. */

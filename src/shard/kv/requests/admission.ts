@@ -5,7 +5,8 @@
  */
 import { ByteReader, EMPTY_BYTES, readU32, ShortBytesError } from '../../../foundation/base/index.js';
 import type { Command } from '../commands/command.js';
-import { GrowthEstimate, mayMove, type KeyWriteListener, type ValueLengths } from '../commands/growth.js';
+import type { GrowthEstimate, KeyWriteListener, ValueLengths } from '../commands/growth-estimate.js';
+import { mayMove } from '../commands/growth.js';
 import { commandWithId, readCall } from '../commands/registry.js';
 import {
   COMMAND_HEADER_BYTES,
@@ -30,40 +31,33 @@ import type { Rule } from '../rules/rule.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import type { ShardState } from '../state/shard-state.js';
 
-/** The result of `growthOf`. It is shared, to avoid allocating an object for each command. */
-export const growth = new GrowthEstimate();
-
 const reader = new ByteReader(EMPTY_BYTES);
 const args = new EncodedArguments();
-/**
- * Whether the request last passed to `growthOf` is one command that stores one value. If so, `database` is the database
- * that the command writes to.
- */
-let isSingleWrite = false;
-let database = 0;
 
 /**
- * Fills `growth` with an upper bound on what the request `bytes[start, end)` adds to a shard. Returns whether the
- * request needs any memory. Values that the request copies from existing keys are counted only if `values` is given.
+ * Fills `growth` with an upper bound on what the request `bytes[start, end)` adds to a shard, and returns it. A
+ * request without `items` needs no memory. Values that the request copies from existing keys are counted only if `values` is given.
  * The bound holds whatever the written keys contain. A `listener` learns the keys, so that it can find a lower one.
  */
-export function growthOf(
+export function estimateGrowth(
+  growth: GrowthEstimate,
   bytes: Uint8Array,
   start: number,
   end: number,
   values: ValueLengths | null = null,
   listener: KeyWriteListener | null = null,
-): boolean {
+): GrowthEstimate {
   growth.reset(listener);
   const op = bytes[start];
-  if (op === Op.prepare || op === Op.decide) addPartGrowth(bytes, start, end, values);
-  else if (op === Op.transaction) addTransactionGrowth(bytes, start, end, values);
-  else addGrowth(bytes, start, end, values);
-  isSingleWrite = bytes[start] === Op.call && growth.items === 1;
-  return growth.items > 0;
+  if (op === Op.prepare || op === Op.decide) addPartGrowth(growth, bytes, start, end, values);
+  else if (op === Op.transaction) addTransactionGrowth(growth, bytes, start, end, values);
+  else addGrowth(growth, bytes, start, end, values);
+  growth.isSingleWrite = op === Op.call && growth.items === 1;
+  return growth;
 }
 
 function addTransactionGrowth(
+  growth: GrowthEstimate,
   bytes: Uint8Array,
   start: number,
   end: number,
@@ -72,47 +66,58 @@ function addTransactionGrowth(
   for (let at = nestedCommandsOf(bytes, start, end); at + NESTED_LENGTH_BYTES < end;) {
     const from = at + NESTED_LENGTH_BYTES;
     at = from + readU32(bytes, at);
-    if (at <= end) addGrowth(bytes, from, at, values);
+    if (at <= end) addGrowth(growth, bytes, from, at, values);
   }
-  growth.isEstimate = false;
+  growth.checksItself = false;
 }
 
 /**
  * Adds the growth of this shard's part of a cross-shard transaction. The shard reserves that memory when it prepares
  * the part, so the later `finish` needs no further memory.
  */
-function addPartGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {
+function addPartGrowth(
+  growth: GrowthEstimate,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  values: ValueLengths | null,
+): void {
   let hasRemoteKeys = false;
   forEachNested(bytes, partAt(bytes, start, end), end, (_, from, to) => {
-    if (bytes[from] === Op.transaction) return addTransactionGrowth(bytes, from, to, values);
-    if (bytes[from] !== Op.withRemoteKeys) return addGrowth(bytes, from, to, values);
+    if (bytes[from] === Op.transaction) return addTransactionGrowth(growth, bytes, from, to, values);
+    if (bytes[from] !== Op.withRemoteKeys) return addGrowth(growth, bytes, from, to, values);
     hasRemoteKeys = true;
     growth.bytes += to - from + ITEM_CHARGE_BYTES;
     growth.items++;
   });
   // A part that uses remote keys (keys from other shards) or drains a queue checks for free memory itself, when it is
-  // applied. Its growth is therefore only an estimate.
-  growth.isEstimate = hasRemoteKeys || (partFlagsOf(bytes, start, end) & PartFlag.drains) !== 0;
+  // applied.
+  growth.checksItself = hasRemoteKeys || (partFlagsOf(bytes, start, end) & PartFlag.drains) !== 0;
 }
 
-function addGrowth(bytes: Uint8Array, start: number, end: number, values: ValueLengths | null): void {
+function addGrowth(
+  growth: GrowthEstimate,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  values: ValueLengths | null,
+): void {
   if (end - start < COMMAND_HEADER_BYTES) return;
   if (bytes[start] === Op.eval) {
     growth.listener?.onMove();
-    return addScriptGrowth(bytes, operandsAt(bytes, start), end);
+    return addScriptGrowth(growth, bytes, operandsAt(bytes, start), end);
   }
   if (bytes[start] !== Op.call) return;
   try {
     const command = readCall(reader, readOp(reader.reset(bytes, start, end)), args);
-    database = databaseOf(bytes, start);
-    if (command !== undefined) growth.add(command, args, database, values);
+    if (command !== undefined) growth.add(command, args, databaseOf(bytes, start), values);
   } catch (error) {
     if (!(error instanceof ShortBytesError)) throw error;
   }
 }
 
 /** Assumes that a script writes as many bytes as its arguments, in one item for each key. */
-function addScriptGrowth(bytes: Uint8Array, at: number, end: number): void {
+function addScriptGrowth(growth: GrowthEstimate, bytes: Uint8Array, at: number, end: number): void {
   const keysAt = keyCountOfScriptAt(bytes, at, end);
   const keys = keysAt + 8 > end ? 0 : Math.min(readU32(bytes, keysAt), end - keysAt);
   if (keys === 0) return;
@@ -121,23 +126,20 @@ function addScriptGrowth(bytes: Uint8Array, at: number, end: number): void {
   growth.scriptBytes += scriptBytes;
   growth.items += keys;
   growth.scriptItems += keys;
-  growth.isEstimate = true;
+  growth.checksItself = true;
 }
 
-/**
- * Returns the prefix rule for the key written by the request that was last passed to `growthOf`. Returns null if no
- * rule matches, or if the request writes several keys.
- */
-function ruleOfWrittenKey(rules: ShardRules): Rule | null {
-  return isSingleWrite ? rules.match(args.bytes, args.start(growth.keyAt), args.end(growth.keyAt)) : null;
+/** Returns the prefix rule for the written key. Returns null if no rule matches, or if the request writes several keys. */
+function ruleOfWrittenKey(growth: GrowthEstimate, rules: ShardRules): Rule | null {
+  return growth.isSingleWrite ? rules.match(growth.keyBytes, growth.keyStart, growth.keyEnd) : null;
 }
 
 /**
  * Caps `growth` at the memory that prefix rules still allow for the written key. Otherwise, a write that will be
  * rejected because its prefix is full would still evict other keys, or reserve memory that other writes need.
  */
-export function limitGrowth(rules: ShardRules): void {
-  for (let rule = ruleOfWrittenKey(rules); rule !== null; rule = rule.parent) {
+export function limitGrowth(growth: GrowthEstimate, rules: ShardRules): void {
+  for (let rule = ruleOfWrittenKey(growth, rules); rule !== null; rule = rule.parent) {
     // A write larger than the rule's remaining capacity may still succeed if the rule evicts keys, or if the scan that
     // measures the rule's usage hasn't finished.
     if (rule.evicts || rule.usage.isScanning) continue;
@@ -147,11 +149,11 @@ export function limitGrowth(rules: ShardRules): void {
 }
 
 /**
- * Whether the request last passed to `growthOf` may run while memory is full, because its keys can go straight to disk.
+ * Whether the request may run while memory is full, because its keys can go straight to disk.
  * The state machine puts them there once the shard is 1/16 over its budget (`ShardState.hasRoomInMemory`). A request
  * that writes several keys qualifies only if all of the shard's keys may go to disk.
  */
-export function mayWriteToDisk({ rules, budget, databases }: ShardState): boolean {
+export function mayWriteToDisk(growth: GrowthEstimate, { rules, budget, databases }: ShardState): boolean {
   if (!rules.hasTier) return false;
   // Each key on disk still takes some memory, and together they may already fill the budget.
   if (
@@ -161,18 +163,18 @@ export function mayWriteToDisk({ rules, budget, databases }: ShardState): boolea
     return false;
   if (rules.withPrefix(EMPTY_BYTES) !== null && rules.list.every(({ hasDiskRoom }) => hasDiskRoom))
     return true;
-  return ruleOfWrittenKey(rules)?.hasDiskRoom === true;
+  return ruleOfWrittenKey(growth, rules)?.hasDiskRoom === true;
 }
 
 /**
- * Whether the request last passed to `growthOf` only replaces a value with one that is no larger, judging by the
+ * Whether the request only replaces a value with one that is no larger, judging by the
  * applied state. Replacing a value on disk frees no memory, so it doesn't count.
  */
-export function addsNothing(state: ShardState): boolean {
-  const { keyAt, replacingBytes } = growth;
+export function addsNothing(growth: GrowthEstimate, state: ShardState): boolean {
+  const { isSingleWrite, database, keyBytes, keyStart, keyEnd, replacingBytes } = growth;
   if (!isSingleWrite || replacingBytes < 0) return false;
   state.select(database, true);
-  if (!state.find(args.bytes, args.start(keyAt), args.end(keyAt), state.timestampMs)) return false;
+  if (!state.find(keyBytes, keyStart, keyEnd, state.timestampMs)) return false;
   const { found } = state;
   return !found.isCold && replacingBytes <= found.valueEnd - found.valueStart;
 }

@@ -17,7 +17,7 @@ import type { CreateSha1 } from '../../../foundation/ports/index.js';
 import type { Permissions } from '../acl/index.js';
 import { KeysApartError, type CommandContext } from '../commands/command-context.js';
 import { Verdict, type Command } from '../commands/command.js';
-import { GrowthEstimate } from '../commands/growth.js';
+import { GrowthEstimate } from '../commands/growth-estimate.js';
 import { checkDatabase, int32At } from '../commands/keys.js';
 import {
   CLUSTER_DISABLED,

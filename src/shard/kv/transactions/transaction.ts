@@ -8,7 +8,7 @@
  */
 import { ByteReader, EMPTY_BYTES, readU32, ShortBytesError } from '../../../foundation/base/index.js';
 import type { CommandContext } from '../commands/command-context.js';
-import { PrefixPlan } from '../commands/growth.js';
+import { PrefixPlan } from '../commands/prefix-plan.js';
 import { hasChangedSince } from '../commands/watching.js';
 import {
   beginNested,

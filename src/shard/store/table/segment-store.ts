@@ -26,7 +26,7 @@ export const LARGE_FROM = 0xf0000000;
 const SEGMENTS_MAX = LARGE_FROM / SEGMENT_BYTES;
 /**
  * The maximum size of a table's small items, including garbage. A shard's leader rejects writes before the shard's
- * counted memory reaches this size (replication/shard-replica/memory/write-admission.ts).
+ * counted memory reaches this size (replication/shard-replica/memory/decide.ts).
  */
 export const SMALL_ITEMS_BYTES_MAX = SEGMENTS_MAX * SEGMENT_BYTES;
 /** Segments reserved for compaction, which needs a free segment in order to free others. */

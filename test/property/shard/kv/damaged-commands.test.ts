@@ -6,14 +6,8 @@
  */
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { ByteWriter, Prng } from '../../../../src/foundation/base/index.js';
-import {
-  DATA_COMMAND_LIST,
-  growth,
-  growthOf,
-  versionErrorOf,
-  type Command,
-  type Kv,
-} from '../../../../src/shard/kv/index.js';
+import { DATA_COMMAND_LIST, versionErrorOf, type Command, type Kv } from '../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../support/growth.js';
 import { KvError, Tag } from '../../../../src/shard/protocol/index.js';
 import { PACKED_BYTES_MAX, Records } from '../../../../src/shard/store/types/records.js';
 import { seedsToPlay } from '../../../support/runner/run-length.js';
@@ -115,8 +109,7 @@ test.each([1, 2].slice(0, seedsToPlay(2)))(
         const { coldItems } = kv.figures();
         // Run the checks that a leader runs before it appends a request.
         versionErrorOf(request, 0, request.length, kv.clusterVersion);
-        growthOf(request, 0, request.length, kv);
-        const { bytes, items } = growth;
+        const { bytes, items } = growthOf(request, kv);
         kv.read(request, 0, request.length, leader.nowMs, new ByteWriter());
 
         const entry = encodeEntry((leader.nowMs += prng.below(20)), [request]);

@@ -6,7 +6,8 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/foundation/base/index.js';
 import { chargeLimit } from '../../../../src/shard/store/eviction/budget.js';
-import { growth, growthOf, type Kv } from '../../../../src/shard/kv/index.js';
+import { type Kv } from '../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../support/growth.js';
 import { Tag } from '../../../../src/shard/protocol/index.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../../../../src/shard/kv/rules/shard-rules.js';
 import { SLICE_STEPS, WorkBudget } from '../../../../src/shard/compute/work-budget.js';
@@ -140,8 +141,8 @@ test.each(TYPE_NAMES)('commands on a %s survive hostile arguments', (type) => {
   const play = (words: Words, request: Uint8Array, isRandomRead = false): void => {
     const { lastVersion } = kv;
     // Run the checks that a leader runs before it appends a request.
-    growthOf(request, 0, request.length, kv);
-    if (growth.bytes > 0 && !growth.isEstimate && kv.charge + growth.bytes > MIB) return;
+    const growth = growthOf(request, kv);
+    if (growth.bytes > 0 && !growth.checksItself && kv.charge + growth.bytes > MIB) return;
     const entry = encodeEntry((leader.nowMs += 50), [request]);
     const { result } = applyInSlices(kv, ++index, entry);
     const paused = applyInSlices(twin, index, entry);

@@ -7,7 +7,7 @@ import { expect, test } from 'vitest';
 
 import { EMPTY_BYTES, Prng } from '../../../../src/foundation/base/index.js';
 import { SLICE_STEPS } from '../../../../src/shard/compute/index.js';
-import { growthOf } from '../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../support/growth.js';
 import { SHARED_ARENAS } from '../../../../src/shard/store/table/arenas.js';
 import { seedsToPlay } from '../../../support/runner/run-length.js';
 import { freeAllTables, freeClosedTables } from '../../../support/table-memory.js';
@@ -158,8 +158,7 @@ test('an entry defragments in small steps, and only the next one waits for that'
     if (step === 0) kv.apply(driver.log.push(entry), 1, entry, null);
     else kv.continueApply();
     mostBytes = Math.max(mostBytes, movedBytes() - before);
-    if (kv.isApplying && !kv.isPaused && growthOf(overwrite, 0, overwrite.length, kv))
-      isOverwriteFree.add(kv.addsNothing());
+    if (kv.isApplying && !kv.isPaused) isOverwriteFree.add(kv.addsNothing(growthOf(overwrite, kv)));
   }
   // Otherwise a full shard would reject overwrites meanwhile.
   expect([...isOverwriteFree]).toEqual([true]);

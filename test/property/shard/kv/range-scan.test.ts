@@ -19,13 +19,12 @@ import {
   encodeCountKeys,
   encodeScan,
   encodeSetBudget,
-  growth,
-  growthOf,
   readKeyCount,
   readPageHead,
   withinPrefix,
   type Kv,
 } from '../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../support/growth.js';
 import { blockCounts } from '../../../../src/shard/store/table/blocks.js';
 import { reclaimPages } from '../../../../src/shard/store/table/pages.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
@@ -245,7 +244,7 @@ it('the leader reserves what a key adds to the index, which is nothing for other
   const shard = new RuleDriver({ a: { ordered } });
   const added = ['a1234', 'b1234'].map((key) => {
     const [command, { charge }] = [cmd.set(key, ''), shard.kv];
-    growthOf(command, 0, command.length, shard.kv);
+    const growth = growthOf(command, shard.kv);
     shard.run(command);
     return [growth.bytes, shard.kv.charge - charge];
   });

@@ -3,9 +3,11 @@
  * recording's small values and on large ones.
  */
 import { afterEach, expect, test } from 'vitest';
-import { KeyClaims, type Amounts } from '../../../../../src/replication/shard-replica/memory/key-claims.js';
+import { KeyClaims } from '../../../../../src/replication/shard-replica/memory/key-claims.js';
+import type { Amounts } from '../../../../../src/replication/shard-replica/memory/need.js';
 import type { MemoryReservation } from '../../../../../src/replication/shard-replica/memory/reservation.js';
-import { DATA_COMMAND_LIST, growth, growthOf } from '../../../../../src/shard/kv/index.js';
+import { DATA_COMMAND_LIST } from '../../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../../support/growth.js';
 import { mayMove } from '../../../../../src/shard/kv/commands/growth.js';
 import { DENSE_BYTES } from '../../../../../src/shard/store/index.js';
 import { freeAllTables } from '../../../../support/table-memory.js';
@@ -52,9 +54,9 @@ function shardFor(example: Example, size: 'small' | 'large'): KvDriver {
 }
 
 function estimate({ kv }: KvDriver, request: Uint8Array): Amounts {
-  const claims = new KeyClaims(() => kv);
+  const claims = new KeyClaims(kv);
   claims.open({} as MemoryReservation);
-  growthOf(request, 0, request.length, kv, claims);
+  growthOf(request, kv, claims);
   return claims.request;
 }
 
@@ -71,7 +73,7 @@ test.each(GROWING.map((command) => [command.name, command] as const))(
         const request = requestOf(example);
         const { charge, itemCount, lastVersion } = shard.kv;
         const { bytes, items } = estimate(shard, request);
-        const keyCount = growth.items;
+        const keyCount = growthOf(request).items;
         const real = shard.kv.realGrowthOf(request, 0, request.length, NOW_MS);
         shard.run(request);
         const added = shard.kv.charge - charge;

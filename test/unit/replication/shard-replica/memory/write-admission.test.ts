@@ -15,10 +15,9 @@ import { isCall, KvError, MarkerAction, Op } from '../../../../../src/shard/prot
 import { EntryKind } from '../../../../../src/replication/raft/index.js';
 import type { EvictionPolicy } from '../../../../../src/shard/store/index.js';
 import { SMALL_ITEMS_BYTES_MAX } from '../../../../../src/shard/store/table/segment-store.js';
-import {
-  ADMISSION_WAIT_MS,
-  EVICT_COUNT_MAX,
-} from '../../../../../src/replication/shard-replica/memory/write-admission.js';
+import { SHORT_WAIT_MS } from '../../../../../src/replication/shard-replica/memory/decide.js';
+import { NO_OUTLOOK, type Outlook } from '../../../../../src/replication/shard-replica/memory/outlook.js';
+import { EVICT_COUNT_MAX } from '../../../../../src/replication/shard-replica/memory/victim-picker.js';
 import { SHARD_BYTES_MAX } from '../../../../../src/shard/store/eviction/budget.js';
 import {
   call,
@@ -61,6 +60,10 @@ class Shard {
     const w = new ByteWriter();
     encodeSetBudget(w, { version: ++this.version, bytesMax, itemsMax });
     this.write(0, w.take(), NO_QUEUE);
+  }
+
+  expectMemory(outlook: Partial<Outlook>): void {
+    this.t.replica.admission.outlook = { ...NO_OUTLOOK, ...outlook };
   }
 
   write(token: number, command: Uint8Array, queueId = 1): void {
@@ -182,7 +185,7 @@ describe('a shard at its budget', () => {
       if (i % 7 === 0) shard.t.turn();
       expect(shard.t.kv.charge).toBeLessThanOrEqual(10 * ITEM_BYTES);
     }
-    shard.tickFor(3 * ADMISSION_WAIT_MS);
+    shard.tickFor(3 * SHORT_WAIT_MS);
     expect(shard.t.kv.charge).toBeLessThanOrEqual(10 * ITEM_BYTES);
     expect(shard.sink.lines).toHaveLength(300);
     expect(shard.sink.lines.every((line) => line.endsWith(': ok'))).toBe(true);
@@ -295,7 +298,7 @@ describe('a write that does not fit', () => {
     shard.write(3, delCommand('aa'));
     shard.t.turn();
     expect(shard.sink.lines).toEqual([]);
-    shard.t.world.run(ADMISSION_WAIT_MS);
+    shard.t.world.run(SHORT_WAIT_MS);
     shard.t.replica.tick(false);
     shard.t.settle();
     expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY']);
@@ -304,8 +307,8 @@ describe('a write that does not fit', () => {
   });
 
   it.each([
-    [2 * ADMISSION_WAIT_MS, '1: ok'],
-    [3 * ADMISSION_WAIT_MS, '1: rejected OVERLOADED'],
+    [2 * SHORT_WAIT_MS, '1: ok'],
+    [3 * SHORT_WAIT_MS, '1: rejected OVERLOADED'],
   ])('does not call a cache full whose evictions take %i ms', (delayMs, outcome) => {
     const count = 8 * EVICT_COUNT_MAX;
     const shard = new Shard(count * ITEM_BYTES, 'lru', 0, [1, 2, 3]);
@@ -349,18 +352,18 @@ describe('a write that does not fit', () => {
 
   it('E340 waits for a larger budget while the node has spare memory, unless it only replaces a value', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
-    shard.t.replica.setSpareMemory(true, false);
+    shard.expectMemory({ spare: 'freeable' });
     shard.fill(2);
     shard.set(1, key(0));
     shard.set(2, 'zz');
-    shard.tickFor(2 * ADMISSION_WAIT_MS);
+    shard.tickFor(2 * SHORT_WAIT_MS);
     expect(shard.told()).toEqual(['1: ok']);
     // There is no coordinator, so the budget stays. Only the first write waits for it.
-    shard.tickFor(ADMISSION_WAIT_MS);
+    shard.tickFor(SHORT_WAIT_MS);
     shard.set(3, 'zz');
     shard.settle();
     expect(shard.told()).toEqual(['2: rejected MEMORY_SHARE_EXCEEDED', '3: rejected MEMORY_SHARE_EXCEEDED']);
-    shard.t.replica.setSpareMemory(false, false);
+    shard.expectMemory({ spare: 'none' });
     shard.set(4, 'zz');
     shard.settle();
     expect(shard.told()).toEqual(['4: rejected OUT_OF_MEMORY']);
@@ -368,12 +371,12 @@ describe('a write that does not fit', () => {
 
   it('E340 wakes a quiesced group, so that the wait ends', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none', 0, [1], 20);
-    shard.t.replica.setSpareMemory(true, false);
+    shard.expectMemory({ spare: 'freeable' });
     shard.fill(2);
     shard.tickFor(30_000);
     expect(shard.t.replica.raft.quiesced).toBe(true);
     shard.set(1, 'zz');
-    shard.tickFor(4 * ADMISSION_WAIT_MS);
+    shard.tickFor(4 * SHORT_WAIT_MS);
     expect(shard.told()).toEqual(['1: rejected MEMORY_SHARE_EXCEEDED']);
   });
 
@@ -382,12 +385,12 @@ describe('a write that does not fit', () => {
     [1e6, ['1: ok']],
   ])('E444 evicts a very large key only if it is worth less than the spare memory’s %d', (value, told) => {
     const shard = new Shard(10 * ITEM_BYTES);
-    shard.t.replica.setSpareMemory(true, false, value);
+    shard.expectMemory({ spare: 'freeable', spareValue: value });
     shard.set(0, 'aa', 'v'.repeat(950));
     shard.settle();
     shard.told();
     shard.set(1, 'zz');
-    shard.tickFor(ADMISSION_WAIT_MS);
+    shard.tickFor(SHORT_WAIT_MS);
     expect(shard.told()).toEqual(told);
   });
 
@@ -396,15 +399,15 @@ describe('a write that does not fit', () => {
     shard.fill(2);
     shard.set(1, 'zz');
     shard.settle();
-    expect(shard.t.replica.evictedMemory).toEqual({ bytes: ITEM_BYTES, items: 1 });
+    expect(shard.t.replica.admission.report.evicted).toEqual({ bytes: ITEM_BYTES, items: 1 });
   });
 
   it('E342 evicts during a restore or an import only once the budget has failed to grow', () => {
     const shard = new Shard(2 * ITEM_BYTES);
-    shard.t.replica.setSpareMemory(true, true);
+    shard.expectMemory({ spare: 'freeable', isLoading: true });
     shard.fill(2);
     shard.set(1, 'zz');
-    shard.tickFor(3 * ADMISSION_WAIT_MS);
+    shard.tickFor(3 * SHORT_WAIT_MS);
     expect(shard.ops().flat()).not.toContain(Op.evict);
     shard.set(2, 'zz');
     shard.settle();
@@ -414,12 +417,12 @@ describe('a write that does not fit', () => {
   it('is reported for a minute while the replica is the leader', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
     shard.fill(2);
-    expect(shard.t.replica.isOutOfMemory).toBe(false);
+    expect(shard.t.replica.admission.report.isOutOfMemory).toBe(false);
     shard.set(1, 'zz');
     shard.settle();
-    expect(shard.t.replica.isOutOfMemory).toBe(true);
+    expect(shard.t.replica.admission.report.isOutOfMemory).toBe(true);
     shard.t.world.run(60_000);
-    expect(shard.t.replica.isOutOfMemory).toBe(false);
+    expect(shard.t.replica.admission.report.isOutOfMemory).toBe(false);
   });
 
   it('is rejected if it alone is larger than the budget', () => {
@@ -513,7 +516,7 @@ describe('a shard without a budget', () => {
   it('delays writes near that limit while a slot migration is running', () => {
     const shard = new Shard(0);
     Object.defineProperty(shard.t.kv, 'charge', { get: () => SHARD_BYTES_MAX - 2 ** 28 });
-    shard.t.replica.expectBudgetUntil(Infinity);
+    shard.expectMemory({ reducedUntilMs: Infinity });
     shard.set(1, 'zy');
     shard.tickFor(150);
     expect(shard.told()).toEqual([]);
@@ -553,7 +556,7 @@ describe('another client’s command that needs no memory', () => {
 
   it('E427 passes as soon as its own client has no write waiting', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
-    shard.t.replica.setSpareMemory(true, false);
+    shard.expectMemory({ spare: 'freeable' });
     shard.fill(2);
     shard.write(1, setCommand('xx', VALUE), 2);
     shard.set(2, 'yy', VALUE + VALUE);
@@ -568,7 +571,7 @@ describe('another client’s command that needs no memory', () => {
 
   it('E428 may be an overwrite, until overwrites are all that keeps the waiting write out', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none', 0, [1, 2, 3]);
-    shard.t.replica.setSpareMemory(true, false);
+    shard.expectMemory({ spare: 'freeable' });
     shard.fill(2);
     shard.set(1, 'zz');
     /** Each overwrite arrives while the one before it is in flight. */
@@ -608,7 +611,7 @@ describe('another client’s command that needs no memory', () => {
     writeAsOther(shard, 3, delCommand('aa'));
     shard.t.turn();
     expect(shard.ops(2).flat()).toEqual(['set', 'set', 'del']);
-    shard.t.world.run(ADMISSION_WAIT_MS);
+    shard.t.world.run(SHORT_WAIT_MS);
     shard.t.replica.tick(false);
     shard.t.settle();
     expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY']);
@@ -688,7 +691,7 @@ describe('while a checkpoint retains overwritten values', () => {
     overwrite(shard, 0, COUNT);
     shard.sink.take();
     shard.write(1000, delCommand('key1'));
-    shard.tickFor(ADMISSION_WAIT_MS);
+    shard.tickFor(SHORT_WAIT_MS);
     const told = shard.told();
     expect(told.filter((line) => line.endsWith('rejected OVERLOADED')).length).toBeGreaterThan(0);
     expect(told.at(-1)).toBe('1000: 1');

@@ -17,12 +17,11 @@ import {
   DATA_COMMAND_LIST,
   encodeSetBudget,
   firstKeyAt,
-  growth,
-  growthOf,
   lastKeyAt,
   type Command,
   type KvOptions,
 } from '../../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../../support/growth.js';
 import { DRAIN_OVERDRAFT_BYTES } from '../../../../../src/shard/kv/rules/shard-rules.js';
 import { freeAllTables } from '../../../../support/table-memory.js';
 import { scriptOf, scriptRunner } from '../../../../support/script-engine.js';
@@ -254,8 +253,7 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
       const request = requestOf(example);
       const roomy = shardFor(example);
       const { charge, itemCount } = roomy.kv;
-      growthOf(request, 0, request.length, roomy.kv);
-      const { bytes, items } = growth;
+      const { bytes, items } = growthOf(request, roomy.kv);
       const reply = roomy.run(request);
       if (isDraining(command)) {
         expect(propose(fill(shardFor(example)), request), nameOf(example)).toEqual(reply);
@@ -312,8 +310,7 @@ describe.each(DATA_COMMAND_LIST.map((command) => [command.name, command] as cons
       for (const call of variants) {
         const { lastVersion, charge } = shard.kv;
         const request = requestOf(call);
-        growthOf(request, 0, request.length, shard.kv);
-        const { bytes } = growth;
+        const { bytes } = growthOf(request, shard.kv);
         const reply = shard.run(request);
         if (!command.fitsArity(call.words.length))
           expect(reply, nameOf(call)).toMatch(/^-ERR wrong number of arguments/);

@@ -6,9 +6,9 @@ import {
   encodeEvict,
   encodePromote,
   encodeSetBudget,
-  growthOf,
   type KvOptions,
 } from '../../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../../support/growth.js';
 import { Op } from '../../../../../src/shard/protocol/index.js';
 import type { ItemRef } from '../../../../../src/shard/store/index.js';
 import { checkRuleUsage } from '../../../../sim/checks/rule-usage.js';
@@ -131,8 +131,7 @@ describe('limits', () => {
   test('writes go straight to disk once the shard is a sixteenth above its budget, as long as their filter fits', () => {
     const shard = new TierDriver({ 'k:': { diskBytesMax: 50_000 } });
     shard.setBudget(1600);
-    const mayGo = (command: Uint8Array): boolean =>
-      growthOf(command, 0, command.length) && shard.kv.mayWriteToDisk();
+    const mayGo = (command: Uint8Array): boolean => shard.kv.mayWriteToDisk(growthOf(command));
     const pair = cmd.mset([
       ['k:a', ''],
       ['b', ''],

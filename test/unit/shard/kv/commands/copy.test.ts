@@ -1,6 +1,7 @@
 /** Copying and moving values to other keys, and MSETNX. Redis' replies are in test/data/resp/keys-of-one-shard.txt. */
 import { describe, expect, test } from 'vitest';
-import { encodeSetBudget, growth, growthOf } from '../../../../../src/shard/kv/index.js';
+import { encodeSetBudget } from '../../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../../support/growth.js';
 import { ByteWriter } from '../../../../../src/foundation/base/index.js';
 import { call, cmd, KvDriver } from '../kv-driver.js';
 
@@ -80,8 +81,7 @@ describe('memory for copies', () => {
   test('the leader reserves the current size of the copied values', () => {
     const d = new KvDriver();
     d.apply(cmd.set('a', 'x'.repeat(1000)), cmd.set('b', 'y'.repeat(10)));
-    const grows = (command: Uint8Array): number =>
-      growthOf(command, 0, command.length, d.kv) ? growth.bytes : 0;
+    const grows = (command: Uint8Array): number => growthOf(command, d.kv).bytes;
     const charge = 16 + 'key'.length;
     expect(grows(call('copy', 'a', 'key'))).toBe(1000 + charge);
     expect(grows(call('copy', 'absent', 'key'))).toBe(charge);

@@ -7,11 +7,10 @@ import {
   createKv,
   encodeEvict,
   encodeSetBudget,
-  growth,
-  growthOf,
   type Kv,
   type KvOptions,
 } from '../../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../../support/growth.js';
 import { cmd, encodeEntry } from '../kv-driver.js';
 
 const NOW_MS = 1_700_000_000_000;
@@ -189,7 +188,8 @@ describe('encoding of the budget’s commands and of a snapshot', () => {
 
 describe('the most memory that a command may add', () => {
   function growthIn(command: Uint8Array): { bytes: number; items: number } | null {
-    return growthOf(command, 0, command.length) ? { bytes: growth.bytes, items: growth.items } : null;
+    const { bytes, items } = growthOf(command);
+    return items > 0 ? { bytes, items } : null;
   }
 
   test('is key, value and a constant for a command that sets a value', () => {

@@ -1,6 +1,6 @@
 /** Transactions in a shard: several commands run at one log position, if the watched keys have not changed. */
 import { describe, expect, it } from 'vitest';
-import { growth, growthOf } from '../../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../../support/growth.js';
 import { ITEM_CHARGE_BYTES } from '../../../../../src/shard/store/index.js';
 import { cmd, KvDriver } from '../kv-driver.js';
 
@@ -140,9 +140,12 @@ describe('before it is proposed', () => {
   it('a transaction needs memory for the sum of what its commands may add', () => {
     const commands = [cmd.set('a', '12345'), cmd.get('a'), cmd.mset([['b', '1']]), cmd.many('del', ['a'])];
     const transaction = cmd.transaction(commands, [['watched', 7]]);
-    expect(growthOf(transaction, 0, transaction.length)).toBe(true);
-    expect(growth).toMatchObject({ bytes: 6 + 2 + 2 * ITEM_CHARGE_BYTES, items: 2, isEstimate: false });
+    expect(growthOf(transaction)).toMatchObject({
+      bytes: 6 + 2 + 2 * ITEM_CHARGE_BYTES,
+      items: 2,
+      checksItself: false,
+    });
     const removal = cmd.transaction([cmd.get('a'), cmd.many('del', ['a'])]);
-    expect(growthOf(removal, 0, removal.length)).toBe(false);
+    expect(growthOf(removal).items).toBe(0);
   });
 });

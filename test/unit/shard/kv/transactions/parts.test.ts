@@ -8,9 +8,9 @@ import {
   encodeSetBudget,
   encodeSetReadOnly,
   Footprint,
-  growthOf,
   PREPARED_BYTES_MAX,
 } from '../../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../../support/growth.js';
 import { PartFlag } from '../../../../../src/shard/protocol/index.js';
 import { evalCommand, scriptRunner } from '../../../../support/script-engine.js';
 import { encoded, setRules } from '../rules/rule-driver.js';
@@ -265,7 +265,7 @@ test('corrupt steps neither throw nor make replicas diverge', () => {
       if (prng.below(8) === 0) request = request.subarray(0, 1 + prng.below(request.length));
       else if (prng.below(2) === 0)
         request[1 + prng.below(request.length - 1)] = prng.pick([0, 1, 2, 255, prng.below(256)]);
-      growthOf(request, 0, request.length);
+      growthOf(request);
       new Footprint().read(leader.kv, request, 0, request.length);
       const entry = encodeEntry(leader.nowMs + index, [request]);
       leader.kv.apply(index, 1, entry, { onResult: () => undefined });

@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 
 import { encodeUtf8, fromHex, toHex } from '../../../../../src/foundation/base/index.js';
-import { growthOf } from '../../../../../src/shard/kv/index.js';
+import { growthOf } from '../../../../support/growth.js';
 import { SLICE_STEPS } from '../../../../../src/shard/compute/index.js';
 import { blockCounts } from '../../../../../src/shard/store/table/blocks.js';
 import { emptyRecordView } from '../../../../../src/shard/store/table/pages.js';
@@ -383,7 +383,7 @@ test('E193 a full shard rejects pushes, and workers can still drain its queue', 
   const job = 'j'.repeat(100_000);
   for (let i = 0; i < 30; i++) d.do('rpush wait', [job]);
   d.setBudget(1_000_000);
-  const needsMemory = (request: Uint8Array): boolean => growthOf(request, 0, request.length);
+  const needsMemory = (request: Uint8Array): boolean => growthOf(request).items > 0;
   expect(
     ['lpush wait x', 'lpop wait', 'rpoplpush wait active'].map((text) => needsMemory(command(text))),
   ).toEqual([true, false, false]);
