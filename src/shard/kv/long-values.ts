@@ -89,3 +89,8 @@ export function* makeRoom(work: WorkBudget, w: ByteWriter, count = 0): Pausable<
   yield* copyInPieces(work, buffer, 0, w.view());
   w.buffer = buffer;
 }
+
+/** Whether the table should borrow this value. A borrowed value keeps its whole buffer in memory, so it must be most of it. */
+export function isWorthBorrowing(bytes: Uint8Array, start: number, end: number): boolean {
+  return end - start > LONG_VALUE_BYTES && 2 * (end - start) >= bytes.buffer.byteLength;
+}

@@ -75,7 +75,13 @@ import {
 } from '../../compute/index.js';
 import { UsedKeys } from '../state/used-keys.js';
 import { LOCK_CONFLICT, lockOf } from '../lock-table.js';
-import { appendInPieces, appendOnlyValue, copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
+import {
+  appendInPieces,
+  appendOnlyValue,
+  copyInPieces,
+  isWorthBorrowing,
+  LONG_VALUE_BYTES,
+} from '../long-values.js';
 
 /** The largest scratch buffer that is kept between commands. It is small, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;
@@ -523,10 +529,7 @@ export class CommandContext implements CollectionHost {
     draft.setKey(this.keyBytes, this.keyStart, this.keyEnd);
     draft.setValue(bytes, start, end);
     // A large scratch buffer is used only once, so the table can keep it.
-    if (bytes === this.largeScratch) draft.isValueRetainable = true;
-    // A borrowed value keeps its whole buffer in memory, so it must be most of that buffer.
-    if (end - start > LONG_VALUE_BYTES && 2 * (end - start) >= bytes.buffer.byteLength)
-      draft.isValueRetainable = true;
+    draft.isValueRetainable = bytes === this.largeScratch || isWorthBorrowing(bytes, start, end);
     this.largeScratch = null;
     draft.expiryMs = exists && expiryMs === KEEP_EXPIRY ? found.expiryMs : Math.max(0, expiryMs);
     if (this.hasLimitsByLifetime) this.checkLease(draft, draft.expiryMs, exists);
@@ -651,7 +654,7 @@ export class CommandContext implements CollectionHost {
   save(collection: Collection, event: EventName, isWatched = !keepsEntries(event)): void {
     if (!collection.isChanged) return;
     const { state } = this;
-    const { draft, found } = state;
+    const { draft } = state;
     const exists = this.lookUpAgain(collection);
     state.isDraining ||= this.needsNoMemory;
     this.lookedUp = null;
@@ -663,9 +666,7 @@ export class CommandContext implements CollectionHost {
       draft.setKey(args.bytes, args.start(collection.keyAt), args.end(collection.keyAt));
       collection.show(draft);
       draft.expiryMs = collection.expiryMs;
-      const hasNewTrees = !exists || found.forest === null || found.type !== draft.type;
-      if (draft.forest !== null && (state.rules.hasTier || hasNewTrees))
-        this.checkMemoryOfTrees(draft.valueEnd - (exists && !found.isCold ? this.foundLength : 0));
+      this.checkMemoryOfTrees(draft, exists);
       state.putDraft(null, event, isWatched || !exists);
       this.storedVersion = state.lastVersion;
     }
@@ -679,18 +680,25 @@ export class CommandContext implements CollectionHost {
    */
   saveAs(collection: Collection, keyAt: number, event: EventName, isWatched = true): void {
     const exists = this.find(keyAt);
-    const addedBytes = collection.charge - (exists && !this.state.found.isCold ? this.foundLength : 0);
-    if (!collection.isEmpty && addedBytes > 0 && !this.hasMemoryFor(addedBytes)) {
-      const { args, timestampMs } = this;
-      const hash = this.hash(args.bytes, args.start(keyAt), args.end(keyAt));
-      this.rejectedResult = { hash, bytes: collection.charge, timestampMs };
-      throw this.lackOfMemory();
-    }
+    this.checkMemoryToSaveAs(collection, keyAt, exists);
     collection.keyAt = keyAt;
     collection.exists = exists;
     collection.isChanged = true;
     this.lookedUp = collection;
     this.save(collection, collection.isEmpty ? EventName.ofKind : event, isWatched);
+  }
+
+  /**
+   * Checks that a collection from `create` fits in place of the key in argument `keyAt`, which was just looked up.
+   * @throws `lackOfMemory`
+   */
+  checkMemoryToSaveAs(collection: Collection, keyAt: number, exists: boolean): void {
+    const addedBytes = this.addedBytesOf(collection.charge, exists);
+    if (collection.isEmpty || addedBytes <= 0 || this.hasMemoryFor(addedBytes)) return;
+    const { args, timestampMs } = this;
+    const hash = this.hash(args.bytes, args.start(keyAt), args.end(keyAt));
+    this.rejectedResult = { hash, bytes: collection.charge, timestampMs };
+    throw this.lackOfMemory();
   }
 
   /**
@@ -762,17 +770,22 @@ export class CommandContext implements CollectionHost {
   }
 
   /**
-   * Checks that `addedBytes` more bytes of a collection's trees fit into memory. The leader may not have reserved that
-   * memory, for two reasons. First, it can't predict when a packed collection is converted to trees. Second, if the
-   * shard can move values to disk (a cold tier), the leader admits writes even while memory is full. But trees can't
-   * move to disk.
+   * Checks that the trees of `item`, if it has any, fit in place of the key that was just looked up. The leader may not
+   * have reserved that memory, for two reasons. First, it can't predict when a packed collection is converted to trees.
+   * Second, if the shard can move values to disk (a cold tier), the leader admits writes even while memory is full. But
+   * trees can't move to disk.
+   * @throws PREFIX_FULL, `lackOfMemory`
    */
-  private checkMemoryOfTrees(addedBytes: number): void {
-    const { draft, rules, isDraining } = this.state;
+  checkMemoryOfTrees(item: StoredItem, exists: boolean): void {
+    if (item.forest === null) return;
+    const { found, rules, isDraining } = this.state;
+    const hasNewTrees = !exists || found.forest === null || found.type !== item.type;
+    if (!rules.hasTier && !hasNewTrees) return;
+    const addedBytes = this.addedBytesOf(item.valueEnd, exists);
     if (addedBytes <= 0 || isDraining || rules.areLimitsSuspended) return;
     if (!this.hasMemoryFor(addedBytes - (rules.hasTier ? 0 : UNPACKING_OVERDRAFT_BYTES)))
       throw this.lackOfMemory();
-    if (rules.hasTier && rules.ruleOf(draft)?.hasMemoryFor(addedBytes) === false) throw PREFIX_FULL;
+    if (rules.hasTier && rules.ruleOf(item)?.hasMemoryFor(addedBytes) === false) throw PREFIX_FULL;
   }
 
   /**
@@ -858,7 +871,12 @@ export class CommandContext implements CollectionHost {
 
   /** Like `hasMemoryFor`, for a value that replaces the one that was just looked up. The leader evicts only for the difference. */
   hasMemoryToReplace(exists: boolean, valueBytes: number): boolean {
-    return this.hasMemoryFor(valueBytes - (exists && !this.state.found.isCold ? this.foundLength : 0));
+    return this.hasMemoryFor(this.addedBytesOf(valueBytes, exists));
+  }
+
+  /** How much more memory a value takes than the one that was just looked up. */
+  addedBytesOf(valueBytes: number, exists: boolean): number {
+    return valueBytes - (exists && !this.state.found.isCold ? this.foundLength : 0);
   }
 
   /**
@@ -941,7 +959,8 @@ export class CommandContext implements CollectionHost {
       this.checkResults(draft, chargeOfItem(draft), 1, NEW_CALL_RATIO);
   }
 
-  private get hasLimitsByLifetime(): boolean {
+  /** Whether leases or results are limited at all. */
+  get hasLimitsByLifetime(): boolean {
     return this.leaseLimit !== null || this.state.rules.hasLimits;
   }
 
@@ -1043,6 +1062,11 @@ export class CommandContext implements CollectionHost {
   expiryOf(timeMs: number, isAbsolute: boolean): number {
     const expiryMs = timeMs + (isAbsolute ? this.aheadOfWallMs : this.state.timestampMs);
     return Math.min(Math.max(0, expiryMs), Number.MAX_SAFE_INTEGER);
+  }
+
+  /** Like `expiryOf`, for a key that arrives with its expiry. There, a time of 0 means none. */
+  arrivingExpiryOf(timeMs: number, isAbsolute: boolean): number {
+    return timeMs === 0 ? 0 : Math.max(1, this.expiryOf(timeMs, isAbsolute));
   }
 
   /** The clock that the running request takes its ticks from. */

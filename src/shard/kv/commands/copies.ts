@@ -44,6 +44,8 @@ import {
   type ValueType,
 } from '../../store/index.js';
 import type { Pausable } from '../../compute/index.js';
+import { Origin } from '../state/moved-key.js';
+import { receiveCollection } from './arriving-keys.js';
 import { EXPIRY_MS_MAX, type CommandContext } from './command-context.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
 import { EMPTY_STREAM_BYTES } from './stream-arguments.js';
@@ -194,17 +196,6 @@ export function addElement(
 }
 
 /**
- * Stores a newly built collection under the key in argument 1. If the expiry is in the past, deletes the key instead.
- */
-export function publish(c: CommandContext, collection: Collection, expiryMs: number): void {
-  if (expiryMs < 0 || expiryMs > c.state.timestampMs) {
-    collection.expiryMs = Math.max(0, expiryMs);
-    collection.onComplete();
-    c.saveAs(collection, 1, EventName.restore);
-  } else if (c.find(1)) c.deleteFound();
-}
-
-/**
  * Returns the collection staged under the key in argument `stagingAt`, with the piece in argument 2 added. Null if the
  * staging key was lost.
  */
@@ -231,8 +222,8 @@ function* withPiece(c: CommandContext, stagingAt: number, version: number): Paus
 function* runStagePiece(c: CommandContext): Pausable<void> {
   const collection = yield* withPiece(c, 1, naturalAt(c.args, 3));
   if (collection === null) return putInt(c.out, STAGING_LOST);
-  collection.expiryMs = c.expiryOf(STAGING_TTL_MS, false);
-  c.saveAs(collection, 1, EventName.silent);
+  const expiryMs = c.expiryOf(STAGING_TTL_MS, false);
+  receiveCollection(c, { origin: Origin.copy, expiryMs, event: EventName.silent }, collection);
   putInt(c.out, c.storedVersion);
 }
 
@@ -249,8 +240,11 @@ function* runLoadPiece(c: CommandContext): Pausable<void> {
     if (!isKept && !c.hasMemoryFor(collection.charge - c.foundLength)) throw c.lackOfMemory();
     c.deleteFound();
   }
-  if (!isKept) publish(c, collection, timeMs === 0 ? -1 : c.expiryOf(timeMs, (flags & LoadFlag.isTtl) === 0));
-  putInt(out, isKept ? 0 : 1);
+  if (isKept) return putInt(out, 0);
+  const expiryMs = c.arrivingExpiryOf(timeMs, (flags & LoadFlag.isTtl) === 0);
+  collection.onComplete();
+  receiveCollection(c, { origin: Origin.copy, expiryMs, event: EventName.restore }, collection);
+  putInt(out, 1);
 }
 
 /**

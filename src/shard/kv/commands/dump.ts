@@ -56,12 +56,13 @@ import { stepsForBytes, type Pausable } from '../../compute/index.js';
 import {
   EXPIRY_MS_MAX,
   invalidExpireText,
-  NO_EXPIRY,
   valueTooLongText,
   type CommandContext,
 } from './command-context.js';
+import { Origin } from '../state/moved-key.js';
+import { receiveCollection, receiveString } from './arriving-keys.js';
 import { key, type CommandDefinition } from './command.js';
-import { addElement, estimateCharge, publish, stepsForElement } from './copies.js';
+import { addElement, estimateCharge, stepsForElement } from './copies.js';
 import { checkReplyBytes } from './streamed-result.js';
 import { appendInPieces } from '../long-values.js';
 
@@ -242,6 +243,7 @@ function* readPayload(c: CommandContext): Pausable<Uint8Array | Collection> {
     if (!isCollectionType(name)) reject(`ERR the payload cannot be restored: type ${name}`);
     const collection = c.create(valueTypeNamed(name));
     yield* readElements(c, reader, layout, collection);
+    collection.onComplete();
     return collection;
   } catch (error) {
     return rejectCorrupt(error);
@@ -275,9 +277,10 @@ function* runRestore(c: CommandContext): Pausable<void> {
   if (timeMs < 0) reject('ERR Invalid TTL value, must be >= 0');
   if (timeMs > EXPIRY_MS_MAX) reject(invalidExpireText(c.name));
   const value = yield* readPayload(c);
-  const expiryMs = timeMs === 0 ? NO_EXPIRY : c.expiryOf(timeMs, isAbsolute);
-  if ('addElement' in value) publish(c, value, expiryMs);
-  else c.store(c.find(1), expiryMs, value, 0, value.length, EventName.restore);
+  const expiryMs = c.arrivingExpiryOf(timeMs, isAbsolute);
+  const arrival = { origin: Origin.copy, expiryMs, event: EventName.restore };
+  if ('addElement' in value) receiveCollection(c, arrival, value);
+  else receiveString(c, c.find(1), arrival, value, 0, value.length);
   if (idleSeconds > 0) c.state.setIdleSeconds(idleSeconds);
   putOk(out);
 }

@@ -40,7 +40,9 @@ import { EventKind, EventName } from '../feed/feed-events.js';
 import { readPiece, STRING_TYPE, valueTypeNamed, type Collection } from '../../store/index.js';
 import type { Pausable } from '../../compute/index.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
-import { NO_EXPIRY, type CommandContext } from './command-context.js';
+import type { CommandContext } from './command-context.js';
+import { receiveCollection, receiveString } from './arriving-keys.js';
+import { extendedExpiry, Origin } from '../state/moved-key.js';
 import { addElement, estimateCharge } from './copies.js';
 import { appendInPieces, copyInPieces, LONG_VALUE_BYTES } from '../long-values.js';
 
@@ -164,23 +166,20 @@ function* runImportKey(c: CommandContext): Pausable<void> {
   c.clock.advanceTo(clockUs);
   const laterMs = Math.floor(c.wallMs - clockUs / 1000);
   const extraMs = head !== form && laterMs > CLOCK_AGREEMENT_MS ? laterMs : 0;
-  // The key hadn't expired on the source shard's clock, but this shard's clock may be ahead.
-  const expiryMs =
-    wallExpiryMs === 0 ? 0 : Math.max(state.timestampMs + 1, c.expiryOf(wallExpiryMs + extraMs, true));
+  const expiryMs = wallExpiryMs === 0 ? 0 : c.arrivingExpiryOf(wallExpiryMs + extraMs, true);
+  const arrival = { origin: Origin.image, expiryMs, event, isWatched: form !== Form.groups };
   if (form === Form.collection || form === Form.groups) {
-    const collection = yield* collectionOf(c, image, extraMs);
-    collection.expiryMs = expiryMs;
-    c.saveAs(collection, 1, event, form === Form.collection);
+    receiveCollection(c, arrival, yield* collectionOf(c, image, extraMs));
     return putOk(c.out);
   }
   const exists = c.find(1);
   if (form === Form.string) {
-    const addedBytes = image.remaining - (exists && !state.found.isCold ? c.foundLength : 0);
+    const addedBytes = c.addedBytesOf(image.remaining, exists);
     if (addedBytes > 0 && !state.rules.hasTier && !c.hasMemoryFor(addedBytes)) throw c.lackOfMemory();
-    c.store(exists, expiryMs || NO_EXPIRY, args.bytes, image.position, image.end, event);
+    receiveString(c, exists, arrival, args.bytes, image.position, image.end);
   } else if (exists && form === Form.expiry) {
     c.checkLease(state.found, expiryMs, true);
-    state.putFoundWithExpiry(expiryMs);
+    state.putFoundWithExpiry(extendedExpiry(expiryMs, state.timestampMs));
   } else if (exists) state.removeFound(EventKind.deleted, event);
   else state.removeMissing(args.bytes, args.start(1), args.end(1));
   putOk(c.out);

@@ -53,10 +53,10 @@ import {
   valueTypeWithCode,
 } from '../../store/index.js';
 import { listOrphans, putUnmatchedOffers } from '../state/kept-copy.js';
-import { mergeUsage } from '../state/key-uses.js';
+import { Origin } from '../state/moved-key.js';
 import { KeySender } from '../state/key-sender.js';
 import type { ShardState } from '../state/shard-state.js';
-import { stepsForBytes, stepsForRemoval, stepsForWrite, type Pausable } from '../../compute/index.js';
+import { stepsForBytes, stepsForRemoval, type Pausable } from '../../compute/index.js';
 import { KeyLinks } from '../state/key-links.js';
 import { MARKER_LEASE_MS, readMarkerFields } from '../state/key-watches.js';
 import { LOCK_CONFLICT } from '../lock-table.js';
@@ -167,6 +167,7 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
         const length = records.u32();
         records.skip(length);
         receiveRecord(state, record.reset(records.buffer, records.position - length, records.position));
+        state.arriving.release();
         if (state.work.shouldPause) yield;
       }
     } catch (error) {
@@ -174,7 +175,7 @@ export function* runReceive({ reader, out }: CommandContext, state: ShardState):
       slotMigration.spoilCopy();
       return putInt(out, MigrationOutcome.broken);
     } finally {
-      incoming.release();
+      state.arriving.release();
       present.release();
     }
     if (last !== null) prepare(state, last);
@@ -232,12 +233,13 @@ function prepare(
   slotMigration.outgoing = keyCounts;
 }
 
-// Applying a record never pauses, so all shards can share these objects.
-const incoming = new Item();
+// Applying a record never pauses, so all shards can share this object.
 const present = new Item();
 
 /** @throws ShortBytesError before it changes anything */
 function receiveRecord(state: ShardState, r: ByteReader): void {
+  const { arriving } = state;
+  const { item: incoming } = arriving;
   const kind = r.u8();
   const database = r.u8();
   const keyStart = readKey(r);
@@ -254,7 +256,9 @@ function receiveRecord(state: ShardState, r: ByteReader): void {
 
   incoming.version = r.u64();
   incoming.expiryMs = r.u64();
-  const [type, usage] = [r.u8(), r.u8()];
+  const type = r.u8();
+  arriving.usage = r.u8();
+  arriving.replaced = exists ? present : null;
   const valueType = valueTypeWithCode(type);
   if (incoming.version === 0) throw malformed('version of a record');
   if (kind === RecordKind.put) {
@@ -262,8 +266,7 @@ function receiveRecord(state: ShardState, r: ByteReader): void {
     if (type !== STRING_TYPE && !isPacked) throw malformed('value of a record');
     incoming.setValue(buffer, r.position, r.end);
     incoming.type = type;
-    incoming.isValueRetainable = buffer === state.entryData;
-    return putOrphan(state, exists, usage);
+    return void state.storeArriving(Origin.migration);
   }
   const base = exists && present.type === type ? present.forest : null;
   if (valueType === undefined || (kind === RecordKind.editTrees && base === null)) throw malformed('trees');
@@ -274,7 +277,7 @@ function receiveRecord(state: ShardState, r: ByteReader): void {
   try {
     applyEdits(state, forest, r);
     incoming.setForest(type, forest);
-    putOrphan(state, exists, usage);
+    state.storeArriving(Origin.migration);
   } finally {
     forest.release();
   }
@@ -310,26 +313,6 @@ function applyEdits({ work }: ShardState, { trees }: Forest, r: ByteReader): voi
       tree.insert(rank++, r.buffer, r.position - length, r.position);
     }
   }
-}
-
-/** Stores `incoming`, replacing `present` if it exists. Emits no event, and ignores prefix limits. */
-function putOrphan(state: ShardState, exists: boolean, usage: number): void {
-  const { rules, table, database } = state;
-  const { orphans } = state.slotMigration;
-  if (exists) orphans.count(database, present.version, -1);
-  orphans.count(database, incoming.version, 1);
-  incoming.isCold = false;
-  if (!rules.isEmpty) {
-    rules.addOrphaned(database, incoming, chargeOfItem(incoming) - (exists ? chargeOfItem(present) : 0));
-    rules.areLimitsSuspended = true;
-    // Keep the source's expiry, because this shard's time or rules may lag behind the source's. The shard applies its
-    // own rules after the commit.
-    rules.beforePut(state, incoming, null, true);
-    rules.areLimitsSuspended = false;
-  }
-  state.work.shortenSlice(stepsForWrite(incoming));
-  table.putAtLookup(incoming);
-  mergeUsage(state, incoming, usage);
 }
 
 // Dropping.

@@ -38,7 +38,7 @@ import { Rule } from './rule.js';
 export const DRAIN_OVERDRAFT_BYTES = 4 * 1024 * 1024;
 
 /** The part of `ShardState` that the rules need when an item is stored. */
-interface WrittenShard {
+export interface WrittenShard {
   readonly table: Table;
   readonly database: number;
   readonly timestampMs: number;

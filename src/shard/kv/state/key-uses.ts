@@ -6,7 +6,7 @@
 import type { Evictor, Item, SweepSource, UseTable } from '../../store/index.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 
-interface UsedShard {
+export interface UsedShard {
   readonly evictor: Evictor | null;
   readonly rules: ShardRules;
   readonly databases: { readonly inMemory: SweepSource };

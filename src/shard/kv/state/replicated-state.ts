@@ -77,6 +77,8 @@ type Reads =
 type Sizes = 'charge' | 'leases' | 'hasRoomForResults' | 'valueLengthOf' | 'hasRoomInMemory' | 'roomToKeep';
 type ItemWrites =
   | 'putDraft'
+  | 'arriving'
+  | 'storeArriving'
   | 'canEditFound'
   | 'editFound'
   | 'copyBorrowedValues'

@@ -66,6 +66,7 @@ import {
 import { EventKind, EventName, Prior } from '../feed/feed-events.js';
 import { appendField, truncateFields } from '../feed/changed-fields.js';
 import { countUse } from './key-uses.js';
+import { MovedKey, Origin, storeMovedKey } from './moved-key.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
 import type { RuleList } from '../rules/rule-encoding.js';
 import { NO_RULES, ShardRules } from '../rules/shard-rules.js';
@@ -245,6 +246,8 @@ export class ShardState {
   readonly found = new Item();
   /** The item that `putDraft` stores; the caller fills in key, value and expiry. */
   readonly draft = new Item();
+  /** The key that `storeArriving` stores. Whoever fills it in releases it afterward. */
+  readonly arriving = new MovedKey();
   /** The immutable data of the entry that is being applied. Null between entries. */
   entryData: Uint8Array | null = null;
   /** Set by `find` and `isLive`; cleared when a read begins. See `find`. */
@@ -705,19 +708,29 @@ export class ShardState {
     const { draft, table } = this;
     draft.hash = this.lookupHash;
     if (!this.rules.isEmpty) this.rules.beforePut(this, draft, moved);
-    draft.version = ++this.lastVersion;
-    // Watches hide a loader's placeholder. The real value may replace it before they read the event, so the event says so.
-    const isLease =
-      (name === EventName.ofKind || name === EventName['set expire']) &&
-      isLoadLease(draft.valueBytes, draft.valueStart, draft.valueEnd);
-    this.onChange(EventKind.set, draft, isLease ? EventName.lease : name, this.priorOfDraft);
-    if (this.watches.clear.size > 0 && isWatched)
-      this.watches.onWrite(this.database, draft, this.undoableVersion);
-    // The lookup has counted the use of an existing key. A loader's placeholder is followed by the value, which counts.
-    if (this.lookupType < 0 && !isLease) this.countUse(draft.keyBytes, draft.keyStart, draft.keyEnd, false);
+    this.recordWrite(draft, name, isWatched);
     if (draft.valueBytes === this.entryData) draft.isValueRetainable = true;
     this.work.spend(stepsForWrite(draft));
     table.putAtLookup(draft);
+  }
+
+  /** See `storeMovedKey`. */
+  storeArriving(origin: Origin, checkLimits?: (item: StoredItem) => void): boolean {
+    return storeMovedKey(this, origin, this.arriving, checkLimits);
+  }
+
+  /** Gives a new version to the item that is about to be stored under the key of the last `find`, and reports the change. */
+  recordWrite(item: Item, name: EventName, isWatched: boolean): void {
+    item.version = ++this.lastVersion;
+    // Watches hide a loader's placeholder. The real value may replace it before they read the event, so the event says so.
+    const isLease =
+      (name === EventName.ofKind || name === EventName['set expire']) &&
+      isLoadLease(item.valueBytes, item.valueStart, item.valueEnd);
+    this.onChange(EventKind.set, item, isLease ? EventName.lease : name, this.priorOf(item));
+    if (this.watches.clear.size > 0 && isWatched)
+      this.watches.onWrite(this.database, item, this.undoableVersion);
+    // The lookup has counted the use of an existing key. A loader's placeholder is followed by the value, which counts.
+    if (this.lookupType < 0 && !isLease) this.countUse(item.keyBytes, item.keyStart, item.keyEnd, false);
   }
 
   /** The version of the latest change, or 0 if it can't be rolled back. */
@@ -725,12 +738,12 @@ export class ShardState {
     return this.journal === null ? 0 : this.lastVersion;
   }
 
-  private get priorOfDraft(): Prior {
+  private priorOf({ type }: Item): Prior {
     const { lookupType } = this;
-    if (lookupType === this.draft.type) return Prior.sameType;
+    if (lookupType === type) return Prior.sameType;
     if (lookupType < 0) return lookupType === EXPIRED ? Prior.expired : Prior.nothing;
     // A type may have several codes.
-    return typeNameOf(lookupType) === typeNameOf(this.draft.type) ? Prior.sameType : Prior.otherType;
+    return typeNameOf(lookupType) === typeNameOf(type) ? Prior.sameType : Prior.otherType;
   }
 
   /** Whether the found item is a large string in memory, which has its own buffer. */
@@ -853,13 +866,11 @@ export class ShardState {
    * event.
    */
   moveFound(): void {
-    const { found, rules, database } = this;
-    found.isCold = !found.isCold;
-    rules.countCold(database, found, found.isCold ? 1 : -1);
-    rules.countInMemory(database, found, found.isCold ? -1 : 1);
-    this.cold.counters?.[found.isCold ? 'demoted' : 'promoted'].inc();
-    this.work.shortenSlice(stepsForWrite(found));
-    this.table.put(found);
+    const { found, arriving } = this;
+    arriving.item.show(found);
+    arriving.item.isCold = !found.isCold;
+    this.storeArriving(Origin.otherTier);
+    arriving.release();
   }
 
   /** Call before each change to an item. The change gets the version `lastVersion`. */

@@ -88,6 +88,7 @@ import type { FrozenDatabases, FrozenPart } from './databases.js';
 import { putReadOnlyMode, readReadOnlyMode } from './read-only.js';
 import { ShardState, type ShardLimits } from './shard-state.js';
 import { putWorkLimits, readWorkLimits } from './work-limits.js';
+import { MovedKey, Origin, storeMovedKey } from './moved-key.js';
 import { KeyLinks } from './key-links.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';
 
@@ -248,7 +249,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
   private readonly reader = new ByteReader(new Uint8Array(0));
   /** A view of the reader's chunk, with which items are read, copied and hashed a word at a time. */
   private view: DataView = new DataView(EMPTY_BYTES.buffer);
-  private readonly item = new Item();
+  private readonly key = new MovedKey();
+  /** It is kept from one key to the next, which share their chunk and their tier. */
+  private readonly item = this.key.item;
   /**
    * The large collection whose records are being read into `item`, and the expected record count of each of its trees.
    */
@@ -494,7 +497,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     item.keyEnd = item.valueStart = start + keyLength;
     item.valueEnd = reader.position;
     item.type = type;
-    if (type === STRING_TYPE || valueLength > 0) return this.addItem(state, item);
+    if (type === STRING_TYPE || valueLength > 0) return this.addKey(state, this.key);
     rejectIf(item.isCold, 'a large collection on disk');
     item.setKey(copyBytes(reader.buffer, start, start + keyLength), 0, keyLength);
     const trees: Tree[] = [];
@@ -521,7 +524,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const { bytes, start } = buffer;
     this.item.setKey(bytes, start, start + keyLength);
     this.item.setValue(bytes, start + keyLength, start + length);
-    this.addItem(state, this.item, buffer);
+    this.key.buffer = buffer;
+    this.addKey(state, this.key);
+    this.key.buffer = undefined;
     this.item.release();
     this.longString = null;
     buffer.free();
@@ -542,7 +547,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       }
     }
     this.item.setForest(this.item.type, forest);
-    this.addItem(state, this.item);
+    this.addKey(state, this.key);
     forest.release();
     this.partial = null;
   }
@@ -555,10 +560,10 @@ export class KvSnapshotLoader implements SnapshotLoader {
    * Every item in a snapshot must pass through this method, because a subclass (`SnapshotReader`) overrides it to read
    * backups.
    */
-  protected addItem(state: ShardState, item: Item, buffer?: LargeBuffer): void {
+  protected addKey(state: ShardState, key: MovedKey): void {
+    const { item } = key;
     item.hash = state.hash(item.keyBytes, item.keyStart, item.keyEnd);
-    state.rules.onLoaded(state.database, item);
-    state.table.load(item, buffer);
+    storeMovedKey(state, Origin.snapshot, key);
   }
 }
 
@@ -757,7 +762,7 @@ export class SnapshotReader extends KvSnapshotLoader {
     else tree.append(1, end - start, 0, 0, 0);
   }
 
-  protected override addItem(state: ShardState, item: Item): void {
+  protected override addKey(state: ShardState, { item }: MovedKey): void {
     this.itemsRead++;
     if (!state.isOrphaned(state.database, item)) this.onItem(state.database, item);
   }

@@ -12,6 +12,7 @@ import {
   PlacementHint,
   SLOT_COUNT,
 } from '../../../foundation/base/index.js';
+import { receiveFound } from '../commands/arriving-keys.js';
 import { CommandContext, KeysApartError, type KeyGuard } from '../commands/command-context.js';
 import { encodeImportKey, imageOfFound, type KeyChange } from '../commands/key-images.js';
 import {
@@ -34,6 +35,7 @@ import {
 import { DRAIN_OVERDRAFT_BYTES } from '../rules/shard-rules.js';
 import { EventKind, EventName, keepsEntries, Prior } from '../feed/feed-events.js';
 import { ChangeFeed, NO_FEED } from '../feed/feed.js';
+import { Origin } from '../state/moved-key.js';
 import { ShardState } from '../state/shard-state.js';
 import type { Item } from '../../store/index.js';
 import { stepsForLookup, type Pausable } from '../../compute/index.js';
@@ -276,33 +278,12 @@ function* declaredKeysOf(
 function shareOwnKey(c: CommandContext, inner: CommandContext, database: number, name: Uint8Array): void {
   const { state } = c;
   inner.state.select(database);
-  inner.findKey(name, 0, name.length);
+  const exists = inner.findKey(name, 0, name.length);
   state.select(database, true);
   if (!c.findKey(name, 0, name.length)) return;
   if (state.found.forest === null) c.work.retain(c.foundLength);
-  copyFound(c, inner, name, EventName.ofKind, true);
-}
-
-/** Copies the item found in `from` to the state of `to`. Both contexts must have just looked up the key. */
-function copyFound(
-  from: CommandContext,
-  to: CommandContext,
-  name: Uint8Array,
-  event: EventName,
-  isWatched: boolean,
-): void {
-  const { found } = from.state;
-  const { draft } = to.state;
-  draft.setKey(name, 0, name.length);
-  draft.setValueOf(found);
-  // Neither state edits a value in place while the other one uses it.
-  draft.isValueRetainable = from.state.canEditFound;
-  draft.expiryMs = found.expiryMs;
-  try {
-    to.state.putDraft(null, event, isWatched);
-  } finally {
-    draft.release();
-  }
+  const { expiryMs } = state.found;
+  receiveFound(inner, exists, { origin: Origin.scratch, expiryMs, event: EventName.ofKind }, c);
 }
 
 /** Stores the shard's own changed keys. Appends the requests that write the changed remote keys to `writes`. */
@@ -338,10 +319,11 @@ function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, 
   const existed = c.findKey(name, 0, name.length);
   if (!exists)
     return existed ? state.removeFound(EventKind.deleted, event) : state.removeMissing(name, 0, name.length);
-  c.checkLease(inner.state.found, inner.state.found.expiryMs, existed);
-  if (existed && key.change === 'expiry') return state.putFoundWithExpiry(inner.state.found.expiryMs);
+  const { expiryMs } = inner.state.found;
+  c.checkLease(inner.state.found, expiryMs, existed);
+  if (existed && key.change === 'expiry') return state.putFoundWithExpiry(expiryMs);
   state.isDraining = inner.state.isDraining;
-  const addedBytes = inner.foundLength - (existed && !state.found.isCold ? c.foundLength : 0);
+  const addedBytes = c.addedBytesOf(inner.foundLength, existed);
   const mayGoToDisk = state.rules.hasTier && inner.state.found.forest === null;
   if (
     addedBytes > 0 &&
@@ -350,5 +332,6 @@ function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, 
   )
     throw c.lackOfMemory();
   if (addedBytes > 0 && !state.isDraining && c.isAboveCeiling(addedBytes)) throw LOW_MEMORY;
-  copyFound(inner, c, name, event, !existed || key.change !== 'groups');
+  const isWatched = key.change !== 'groups';
+  receiveFound(c, existed, { origin: Origin.scratch, expiryMs, event, isWatched }, inner);
 }
