@@ -99,9 +99,9 @@ export async function verifyBackup(
       const work =
         'checkpoint' in step
           ? readShard(target, step, key, {
-              onKey: (database, expiryMs, item, toWallMs) => {
+              onKey: (database, expiryMs, item, aheadOfWallMs) => {
                 bytes += item.keyEnd - item.keyStart + item.valueEnd - item.valueStart;
-                options.onKey?.(database, expiryMs, item, toWallMs);
+                options.onKey?.(database, expiryMs, item, aheadOfWallMs);
               },
               onPause: () => {
                 pace.add(bytes);

@@ -474,8 +474,8 @@ async function select(
     await pace.yieldIfDue();
   };
   await readShard(target, shard, key, {
-    onKey: (database, expiryMs, item, toWallMs) =>
-      selection.offer(shard.timeMs, database, expiryMs, item, toWallMs),
+    onKey: (database, expiryMs, item, aheadOfWallMs) =>
+      selection.offer(shard.timeMs, database, expiryMs, item, aheadOfWallMs),
     onPause: pause,
   });
   if (shard === manifest.shards.at(-1) && options.into === undefined) selection.selectMarkers(shard.timeMs);

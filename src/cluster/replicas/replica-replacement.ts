@@ -9,6 +9,7 @@ import {
   ByteWriter,
   finishEntry,
   HISTORY_TERMS,
+  toShardMs,
   type NodeId,
   type ReplicaId,
   type Term,
@@ -56,7 +57,8 @@ export function successorOf({
   const w = new ByteWriter(64);
   beginEntry(w);
   appendCommand(w, command, 0, command.length);
-  finishEntry(w, stampMs, 1);
+  // This node may not know the shard's offset. The shard corrects this entry's time when it applies it.
+  finishEntry(w, toShardMs(stampMs, 0), 1);
   return {
     replica,
     configuration,

@@ -9,6 +9,7 @@
  * out as far as its fields are zero, which they are unless clocks have been wrong.
  */
 import { ByteWriter, readU32, ShortBytesError, writeU32, type ByteReader } from './bytes.js';
+import type { ShardMs } from './ids.js';
 
 export const ENTRY_VERSION = 1;
 export const ENTRY_HEADER_BYTES = 13;
@@ -35,7 +36,7 @@ export function appendCommand(w: ByteWriter, command: Uint8Array, start: number,
 }
 
 /** Fills in the timestamp and count of the entry in the writer. */
-export function finishEntry(w: ByteWriter, timestampMs: number, count: number): void {
+export function finishEntry(w: ByteWriter, timestampMs: ShardMs, count: number): void {
   const high = Math.floor(timestampMs / 4294967296);
   w.putU32(1, high);
   w.putU32(5, timestampMs - high * 4294967296);
@@ -75,7 +76,7 @@ export function putWallOffset(w: ByteWriter, { aheadMs, lagMs, isEstimated }: Wa
  * Reads the rest of `r` as the wall offset of a shard whose time is `timestampMs`.
  * @throws ShortBytesError
  */
-export function readWallOffset(r: ByteReader, timestampMs: number): WallOffset {
+export function readWallOffset(r: ByteReader, timestampMs: ShardMs): WallOffset {
   if (r.remaining === 0) return NO_WALL_OFFSET;
   const aheadMs = r.u64();
   const [lagMs, flag] = r.remaining === 0 ? [0, 0] : [r.u64(), r.u8()];
@@ -95,7 +96,7 @@ export function withWallOffset(data: Uint8Array, offset: WallOffset): Uint8Array
 }
 
 /** Changes the timestamp of an encoded entry in place. */
-export function stampEntry(data: Uint8Array, timestampMs: number): void {
+export function stampEntry(data: Uint8Array, timestampMs: ShardMs): void {
   const high = Math.floor(timestampMs / 4294967296);
   writeU32(data, 1, high);
   writeU32(data, 5, timestampMs - high * 4294967296);
@@ -110,6 +111,6 @@ export function hasCommand(data: Uint8Array, op: number): boolean {
 }
 
 /** Returns an encoded entry's timestamp, or 0 for an empty entry. */
-export function entryStampMs(data: Uint8Array): number {
+export function entryStampMs(data: Uint8Array): ShardMs {
   return data.length < ENTRY_HEADER_BYTES ? 0 : readU32(data, 1) * 4294967296 + readU32(data, 5);
 }

@@ -27,6 +27,8 @@ export type BatchNumber = Flavored<'BatchNumber'>;
 export type MapVersion = Flavored<'MapVersion'>;
 /** Milliseconds since the Unix epoch. */
 export type WallMs = Flavored<'WallMs'>;
+/** A time of a shard's log, such as an expiry. It follows `WallMs`, but may differ from it (shard-time.ts). */
+export type ShardMs = Flavored<'ShardMs'>;
 /** Milliseconds on a monotonic clock with an arbitrary origin. */
 export type MonoMs = Flavored<'MonoMs'>;
 

@@ -21,6 +21,7 @@ export * from './large-buffers.js';
 export type * from './limit-hit.js';
 export * from './recent-activity.js';
 export * from './ids.js';
+export * from './shard-time.js';
 export * from './correlation-ids.js';
 export * from './client-memory.js';
 export * from './in-flight-map.js';

@@ -1,4 +1,4 @@
-import type { LogIndex, Term } from '../base/index.js';
+import type { LogIndex, Term, ShardMs } from '../base/index.js';
 
 /** Receives the result of each command in an applied entry, in order. The bytes are valid only during the call. */
 export interface EntryResults {
@@ -83,7 +83,7 @@ export interface StateMachine {
   /** Does a bounded amount of the remaining work. */
   continueApply(): void;
   /** Returns the timestamp of the last applied entry, which never decreases. */
-  timestampMs(): number;
+  timestampMs(): ShardMs;
   /**
    * Returns the hash of the whole state as 16 hex digits. It is maintained incrementally and doesn't depend on item
    * order.

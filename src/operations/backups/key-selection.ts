@@ -5,8 +5,8 @@ import {
   encodeUtf8,
   equalBytes,
   MARKER_PREFIX,
-  shiftExpiry,
   shiftPiece,
+  expiryToWall,
   type PiecePosition,
 } from '../../foundation/base/index.js';
 import { KeyRecordKind, type KeyView, type ValueView } from '../../replication/codec/index.js';
@@ -71,15 +71,22 @@ export class KeySelection {
    * Considers one key of the backup for the restore. `cutMs` is the point in time that is being restored. For the
    * other parameters, see `KeyVisitor.onKey`.
    */
-  offer(cutMs: number, database: number, expiryMs: number, item: KeyView & ValueView, toWallMs = 0): void {
+  offer(
+    cutMs: number,
+    database: number,
+    expiryMs: number,
+    item: KeyView & ValueView,
+    aheadOfWallMs = 0,
+  ): void {
     if (database !== (this.database ?? database)) return;
     const { prefix } = this;
     const { keyBytes, keyStart, keyEnd } = item;
     const prefixEnd = keyStart + prefix.length;
     const hasPrefix = prefixEnd <= keyEnd && equalBytes(keyBytes, prefix, keyStart, prefixEnd);
-    if (hasPrefix && !this.withholdsMarkers) return this.select(cutMs, database, expiryMs, item, toWallMs);
+    if (hasPrefix && !this.withholdsMarkers)
+      return this.select(cutMs, database, expiryMs, item, aheadOfWallMs);
     if (!isMarker(database, keyBytes, keyStart, keyEnd) || isCollection(item)) {
-      if (hasPrefix) this.select(cutMs, database, expiryMs, item, toWallMs);
+      if (hasPrefix) this.select(cutMs, database, expiryMs, item, aheadOfWallMs);
     } else if (expiryMs === 0 || expiryMs > cutMs) {
       const value = item.valueBytes.subarray(item.valueStart, item.valueEnd);
       this.tags.addMarker({ key: keyBytes.subarray(keyStart, keyEnd), value, expiresAtMs: expiryMs });
@@ -97,10 +104,10 @@ export class KeySelection {
     database: number,
     expiryMs: number,
     item: KeyView & ValueView,
-    toWallMs: number,
+    aheadOfWallMs: number,
   ): void {
     const { isRebased } = this;
-    const endMs = isCollection(item) ? shiftExpiry(endMsOf(item), toWallMs) : expiryMs;
+    const endMs = isCollection(item) ? expiryToWall(endMsOf(item), aheadOfWallMs) : expiryMs;
     if (endMs !== 0 && endMs <= (isRebased ? cutMs : Math.max(cutMs, this.nowMs))) {
       this.expiredKeys++;
       return;
@@ -112,7 +119,8 @@ export class KeySelection {
     this.bytes += key.keyEnd - key.keyStart + item.valueEnd - item.valueStart;
     if (endMs === 0) this.persistentKeys++;
     else (this.lifetimes[Math.floor(Math.log2(endMs - (isRebased ? cutMs : this.nowMs)))] as number)++;
-    const shiftMs = toWallMs + (isRebased ? this.nowMs - cutMs : 0);
+    // One shift both rebases a hash's fields and converts them to wall-clock time.
+    const shiftMs = (isRebased ? this.nowMs - cutMs : 0) - aheadOfWallMs;
     if (expiryMs !== 0 && isRebased)
       this.sink(KeyRecordKind.putWithTtl, database, expiryMs - cutMs, key, item, shiftMs);
     else this.sink(KeyRecordKind.put, database, expiryMs, key, item, shiftMs);

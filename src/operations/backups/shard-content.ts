@@ -10,8 +10,9 @@ import {
   copyBytes,
   finishEntry,
   aheadOfWallMsOf,
-  shiftExpiry,
   withWallOffset,
+  expiryToWall,
+  type WallMs,
 } from '../../foundation/base/index.js';
 import {
   decodeCheckpointHeader,
@@ -44,10 +45,10 @@ import { requestAhead, type BackupAdapters, type Target } from './target.js';
 
 export interface KeyVisitor {
   /**
-   * `expiryMs` is a wall-clock time, or 0 for a key that never expires. The item's own times become wall-clock times when
-   * `toWallMs` is added to them. The views are valid only during the call.
+   * `expiryMs` is a wall-clock time, or 0 for a key that never expires. The item's own times are the shard's, which are
+   * `aheadOfWallMs` ahead. The views are valid only during the call.
    */
-  onKey(database: number, expiryMs: number, item: Item, toWallMs: number): void;
+  onKey(database: number, expiryMs: WallMs, item: Item, aheadOfWallMs: number): void;
   /** Called every few milliseconds. Reading pauses until it resolves. */
   onPause(): Promise<void> | void;
 }
@@ -183,9 +184,9 @@ async function finishTransactions(shard: ShardBackup, kv: Kv, onPause: KeyVisito
  */
 async function visitKeys(kv: Kv, visitor: KeyVisitor): Promise<void> {
   const source = kv.snapshot();
-  const toWallMs = -aheadOfWallMsOf(kv.wallOffset);
+  const aheadOfWallMs = aheadOfWallMsOf(kv.wallOffset);
   const reader = new SnapshotReader((database, item) =>
-    visitor.onKey(database, shiftExpiry(item.expiryMs, toWallMs), item, toWallMs),
+    visitor.onKey(database, expiryToWall(item.expiryMs, aheadOfWallMs), item, aheadOfWallMs),
   );
   try {
     for (let chunk = source.next(CHUNK_BYTES); chunk !== null; chunk = source.next(CHUNK_BYTES)) {

@@ -14,6 +14,7 @@ import {
   type MonoMs,
   type WallMs,
   type WallOffset,
+  type ShardMs,
 } from '../../foundation/base/index.js';
 import type { Clock } from '../../foundation/ports/index.js';
 import type { Machine, StateSize } from './machine.js';
@@ -68,7 +69,7 @@ export class LogClock implements WallOffset {
   }
 
   /** Returns the log time. The leader must have applied the entries of all earlier terms, which have the lag. */
-  leaderMs(): WallMs {
+  leaderMs(): ShardMs {
     const { clock, clusterClock } = this.host;
     const clusterMs = clusterClock.nowMs();
     const { source } = clusterClock;
@@ -95,7 +96,7 @@ export class LogClock implements WallOffset {
   }
 
   /** Returns what the log time was `ageMs` ago, as far as the applied entries tell. */
-  followerMs(ageMs = 0): WallMs {
+  followerMs(ageMs = 0): ShardMs {
     const { lagMs, isEstimated } = this.machine.wallOffset;
     const appliedMs = this.machine.timestampMs();
     const clusterMs = this.host.clusterClock.nowMs() - ageMs;

@@ -2,7 +2,7 @@
  * The view of a replica that its components get. `Replica` creates the components and wires them together. If a
  * component depended on `Replica` directly, it would depend on all the other components too.
  */
-import type { GroupId, LogIndex, NodeId, ReplicaId, WallMs } from '../../foundation/base/index.js';
+import type { GroupId, LogIndex, NodeId, ReplicaId, ShardMs } from '../../foundation/base/index.js';
 import type { Configuration, Raft } from '../raft/index.js';
 import type { LogClock } from './log-clock.js';
 import type { Halt, Machine, StateReader, StateSize } from './machine.js';
@@ -38,7 +38,7 @@ export interface ReplicaContext {
   /** Whether the replica leads, and has applied the entries of all earlier terms. */
   readonly knowsLogTime: boolean;
   /** Returns the time that the leader uses to timestamp log entries and to expire items. Other replicas estimate it. */
-  logTimeMs(): WallMs;
+  logTimeMs(): ShardMs;
   /** Fails the commands that some of the group's replicas couldn't apply yet, and returns the batch without them. */
   withoutNewerCommands(batch: WriteBatch): WriteBatch;
   /**

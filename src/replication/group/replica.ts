@@ -25,7 +25,7 @@ import {
   type ReadyNumber,
   type ReplicaId,
   type Term,
-  type WallMs,
+  type ShardMs,
 } from '../../foundation/base/index.js';
 import type { Logger } from '../../foundation/ports/index.js';
 import type {
@@ -324,7 +324,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     return this.wasLeader && this.appliedIndex >= this.inheritedIndex;
   }
 
-  logTimeMs(): WallMs {
+  logTimeMs(): ShardMs {
     return this.knowsLogTime ? this.logClock.leaderMs() : this.logClock.followerMs();
   }
 

@@ -9,6 +9,7 @@ import {
   MemoryPressure,
   META_GROUP,
   aheadOfWallMsOf,
+  toWallMs,
   type Fatal,
   type GroupId,
   type MetricsRegistry,
@@ -521,7 +522,7 @@ export class Host implements ShardHost {
   private loggedWallMs(): WallMs {
     let latestMs = 0;
     for (const { kv } of this.shards())
-      latestMs = Math.max(latestMs, kv.timestampMs() - aheadOfWallMsOf(kv.wallOffset));
+      latestMs = Math.max(latestMs, toWallMs(kv.timestampMs(), aheadOfWallMsOf(kv.wallOffset)));
     return latestMs;
   }
 

@@ -8,7 +8,7 @@ import {
   copyBytes,
   decodeLatin1,
   NO_WALL_OFFSET,
-  shiftExpiry,
+  expiryToWall,
   type GroupId,
   type MonoMs,
 } from '../../foundation/base/index.js';
@@ -105,7 +105,7 @@ export class BigKeys {
     const { found, cursor } = search;
     const shard = search.shards.at(-1) as GroupId;
     const kv = this.deps.host.shard(shard)?.kv;
-    const toWallMs = -aheadOfWallMsOf(kv?.wallOffset ?? NO_WALL_OFFSET);
+    const aheadOfWallMs = aheadOfWallMsOf(kv?.wallOffset ?? NO_WALL_OFFSET);
     const visit = (): void => {
       search.keys++;
       const valueBytes = item.valueEnd - item.valueStart;
@@ -117,7 +117,7 @@ export class BigKeys {
         shard,
         type: typeNameOf(item.type),
         valueBytes,
-        expiresMs: shiftExpiry(item.expiryMs, toWallMs),
+        expiresMs: expiryToWall(item.expiryMs, aheadOfWallMs),
       };
       found.splice(found.findLastIndex((other) => other.valueBytes >= valueBytes) + 1, 0, row);
       found.length = Math.min(found.length, TOP_KEYS_MAX);

@@ -1,5 +1,5 @@
 /** Looks keys up in the node's history of evictions, as far back as their replica has seen every change of them. */
-import type { WallMs } from '../../foundation/base/index.js';
+import type { ShardMs } from '../../foundation/base/index.js';
 import type { ClusterView } from '../../cluster/membership/index.js';
 import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
@@ -14,7 +14,7 @@ export interface EvictedKeysDeps {
 interface Period {
   readonly snapshots: number;
   readonly epoch: number | undefined;
-  readonly sinceMs: WallMs;
+  readonly sinceMs: ShardMs;
 }
 
 export class EvictedKeys {

@@ -9,6 +9,7 @@ import type {
   Term,
   VersionRange,
   WallOffset,
+  ShardMs,
 } from '../../foundation/base/index.js';
 import type { StateMachine, StateRehash } from '../../foundation/ports/index.js';
 import type {
@@ -131,12 +132,12 @@ export interface Kv extends StateMachine, ValueLengths {
    * log clock). In that case, this writes nothing and returns 'needs_time'. The caller must then get an entry applied
    * whose timestamp is at least `nowMs`, and repeat the read.
    */
-  read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus;
+  read(bytes: Uint8Array, start: number, end: number, nowMs: ShardMs, out: ByteWriter): ReadStatus;
   /**
    * Runs the read as of `stampMs`, for a read that comes right before an entry with that timestamp. Never returns
    * 'needs_time'.
    */
-  readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus;
+  readAt(bytes: Uint8Array, start: number, end: number, stampMs: ShardMs, out: ByteWriter): ReadStatus;
   /**
    * Warms the CPU cache with the parts of the table that the next few reads will access. `bytes` holds the read
    * commands, and `first` is the number of the one to start with. `ends` holds the end offset of each read, which is
@@ -153,7 +154,7 @@ export interface Kv extends StateMachine, ValueLengths {
   isFollower: boolean;
   readonly followerReads: FollowerReads;
   /** Called at the leader with what a follower has sent. */
-  countFollowerReads(report: ReadReport, nowMs: number): void;
+  countFollowerReads(report: ReadReport, nowMs: ShardMs): void;
   /**
    * The locks (`lockOf`) of the keys that the read `bytes[start, end)` uses, or null if it may use any key. The result is
    * valid until the next call.
@@ -169,7 +170,7 @@ export interface Kv extends StateMachine, ValueLengths {
    * Visits the next few items that have expired at `nowMs`, or have expired fields (`Databases.sweepDue`). An item may
    * not be reaped while it belongs to another shard, is sealed for a slot migration, or is locked.
    */
-  sweepDue(cursor: number, nowMs: number, into: Item, visit: (mayReap: boolean) => void): number;
+  sweepDue(cursor: number, nowMs: ShardMs, into: Item, visit: (mayReap: boolean) => void): number;
   /** The steps that clients' writes have used since the last call, in the entries that this replica proposed. */
   takeWriteSteps(): number;
   /** A lower bound for the next expiry, in milliseconds of log time. Infinity if no item has an expiry. */
@@ -222,7 +223,7 @@ export interface Kv extends StateMachine, ValueLengths {
   /** Counts the loaded snapshots, and the applied entries that have any command other than `mark`. Not replicated. */
   readonly changeCount: number;
   /** Starts to watch the deleted values that the state retains now, including keys that have expired by `nowMs`. */
-  watchRetainedValues(nowMs: number): RetentionCheck;
+  watchRetainedValues(nowMs: ShardMs): RetentionCheck;
   /** Whether an unacknowledged pop's key now belongs to another shard. */
   readonly hasForeignPops: boolean;
   /**
@@ -271,7 +272,7 @@ export interface Kv extends StateMachine, ValueLengths {
   /** What TYPE would reply for a key that has such a charge. */
   storedTypeOf(database: number, hash: number, key: Uint8Array): string;
   /** See requests/trial-run.ts. No entry may be paused. */
-  realGrowthOf(bytes: Uint8Array, start: number, end: number, stampMs: number): RealGrowth | null;
+  realGrowthOf(bytes: Uint8Array, start: number, end: number, stampMs: ShardMs): RealGrowth | null;
   /** The shard's disk storage for rarely used (cold) items, or null if it has none. */
   readonly coldTier: ColdTier | null;
   /** Whether this key in database 0 is on disk. Doesn't count as an access. */

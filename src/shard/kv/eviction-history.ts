@@ -2,7 +2,7 @@
  * Remembers when keys were evicted, for `quorate explain` (docs/decisions/0050-who-deleted.md). It isn't part of the
  * replicated state. It keeps two hashes of each key and no names, and takes 2 MiB from the first eviction on.
  */
-import { hashBytes, type WallMs } from '../../foundation/base/index.js';
+import { hashBytes, type ShardMs } from '../../foundation/base/index.js';
 import type { Item } from '../store/index.js';
 
 const BUCKET_BITS = 15;
@@ -20,7 +20,7 @@ export class EvictionHistory {
     readonly timesMs: Float64Array;
   } | null = null;
 
-  add({ hash, keyBytes, keyStart, keyEnd }: Item, atMs: WallMs): void {
+  add({ hash, keyBytes, keyStart, keyEnd }: Item, atMs: ShardMs): void {
     const { hashes, checks, timesMs } = (this.slots ??= {
       hashes: new Int32Array(SLOTS),
       checks: new Int32Array(SLOTS),
@@ -48,7 +48,7 @@ export class EvictionHistory {
   }
 
   /** Returns when the key was evicted, or null if it wasn't, or if that has been forgotten. */
-  find(hash: number, key: Uint8Array): WallMs | null {
+  find(hash: number, key: Uint8Array): ShardMs | null {
     if (this.slots === null) return null;
     const { hashes, checks, timesMs } = this.slots;
     const check = hashBytes(key) | 0;

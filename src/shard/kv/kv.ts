@@ -23,12 +23,14 @@ import {
   ShortBytesError,
   aheadOfWallMsOf,
   readWallOffset,
+  toWallMs,
   type LinkedKeys,
   type LogIndex,
   type Ownership,
   type Term,
   type VersionRange,
   type WallOffset,
+  type ShardMs,
 } from '../../foundation/base/index.js';
 import type {
   EntryResults,
@@ -374,7 +376,9 @@ class ShardKv implements Kv, LocalState {
     const op = data[start];
     const count = op === Op.readTransaction ? countScripts(data, start, end) : Number(op === Op.evalRead);
     const { clock, timestampMs } = this.state;
-    return count === 0 ? null : clock.reserve(timestampMs - this.writes.context.aheadOfWallMs, count);
+    return count === 0
+      ? null
+      : clock.reserve(toWallMs(timestampMs, this.writes.context.aheadOfWallMs), count);
   }
 
   private prefetchRequests(entry: RunningEntry): void {
@@ -423,11 +427,11 @@ class ShardKv implements Kv, LocalState {
     this.hashHistory.record(context.index, this.digest.a, this.digest.b);
   }
 
-  read(bytes: Uint8Array, start: number, end: number, nowMs: number, out: ByteWriter): ReadStatus {
+  read(bytes: Uint8Array, start: number, end: number, nowMs: ShardMs, out: ByteWriter): ReadStatus {
     return this.startRead(bytes, start, end, nowMs, 0, out);
   }
 
-  readAt(bytes: Uint8Array, start: number, end: number, stampMs: number, out: ByteWriter): ReadStatus {
+  readAt(bytes: Uint8Array, start: number, end: number, stampMs: ShardMs, out: ByteWriter): ReadStatus {
     const readAtMs = Math.max(this.state.timestampMs, stampMs);
     return this.startRead(bytes, start, end, readAtMs, readAtMs, out);
   }
@@ -436,7 +440,7 @@ class ShardKv implements Kv, LocalState {
     bytes: Uint8Array,
     start: number,
     end: number,
-    nowMs: number,
+    nowMs: ShardMs,
     readAtMs: number,
     out: ByteWriter,
   ): ReadStatus {
@@ -488,7 +492,7 @@ class ShardKv implements Kv, LocalState {
     this.state.databases.holds.end();
   }
 
-  sweepDue(cursor: number, nowMs: number, into: Item, visit: (mayReap: boolean) => void): number {
+  sweepDue(cursor: number, nowMs: ShardMs, into: Item, visit: (mayReap: boolean) => void): number {
     const { state } = this;
     const { databases } = state;
     return databases.sweepDue(cursor, nowMs, into, () =>
@@ -596,7 +600,7 @@ class ShardKv implements Kv, LocalState {
     return this.state.sessions.clockMs;
   }
 
-  watchRetainedValues(nowMs: number): RetentionCheck {
+  watchRetainedValues(nowMs: ShardMs): RetentionCheck {
     return watchRetainedValues(() => this.state, nowMs);
   }
 
@@ -669,7 +673,7 @@ class ShardKv implements Kv, LocalState {
     return this.state.followerReads;
   }
 
-  countFollowerReads({ touched, cold }: ReadReport, nowMs: number): void {
+  countFollowerReads({ touched, cold }: ReadReport, nowMs: ShardMs): void {
     const key = { lookupHash: 0, nowMs };
     for (const hash of touched) {
       key.lookupHash = hash >>> 0;
@@ -707,7 +711,7 @@ class ShardKv implements Kv, LocalState {
     return state.findStored(database, hash, key, 0, key.length) ? typeNameOf(state.found.type) : 'none';
   }
 
-  realGrowthOf(bytes: Uint8Array, start: number, end: number, stampMs: number): RealGrowth | null {
+  realGrowthOf(bytes: Uint8Array, start: number, end: number, stampMs: ShardMs): RealGrowth | null {
     this.assertBetweenEntries();
     return realGrowthOf(this.state, this.writes.context, bytes, start, end, stampMs);
   }
@@ -840,7 +844,7 @@ class ShardKv implements Kv, LocalState {
     return this.state.wallOffset;
   }
 
-  timestampMs(): number {
+  timestampMs(): ShardMs {
     return this.state.timestampMs;
   }
 
@@ -908,7 +912,7 @@ class ShardKv implements Kv, LocalState {
       this.writes.context.aheadOfWallMs = aheadOfWallMs;
       this.readDebt.onTime(Math.max(0, timestampMs - state.timestampMs));
       state.beginEntry(timestampMs);
-      state.clock.followBack(state.timestampMs - aheadOfWallMs);
+      state.clock.followBack(toWallMs(state.timestampMs, aheadOfWallMs));
       return true;
     } catch (error) {
       if (error instanceof ShortBytesError) return false;

@@ -6,7 +6,7 @@ import {
   type ErrorReason,
   type LogIndex,
   type MonoMs,
-  type WallMs,
+  type ShardMs,
 } from '../../../foundation/base/index.js';
 import type { ReadOutcome } from '../../raft/index.js';
 import { consistencyOf, maxStalenessMsOf, NO_QUEUE, ReadIndexSource } from '../commands.js';
@@ -169,7 +169,7 @@ export class ReadIndex {
    * Returns the log time for this batch's expiration checks. That is normally the current time. For a batch with a
    * learned index, it is the time at which the state was last known to be up to date.
    */
-  logTimeMsOf(batch: ReadBatch): WallMs {
+  logTimeMsOf(batch: ReadBatch): ShardMs {
     const { replica } = this;
     if (!isLearned(batch)) return replica.logTimeMs();
     return replica.logClock.followerMs(this.host.clock.monoMs() - batch.asOfMs);

@@ -4,7 +4,7 @@
  *
  * Entries are examined only when a read needs them, and at most once while they stay unapplied.
  */
-import { entryStampMs, type LogIndex, type Term, type WallMs } from '../../../foundation/base/index.js';
+import { entryStampMs, type LogIndex, type Term, type ShardMs } from '../../../foundation/base/index.js';
 import { EntryKind } from '../../raft/index.js';
 import type { ReplicaContext } from '../replica-context.js';
 
@@ -16,7 +16,7 @@ const ADDED_KEYS_MAX = 8192;
 
 export class UnappliedWrites {
   /** The timestamp of the last examined entry. Another replica may already have expired the keys up to this time. */
-  stampMs: WallMs = 0;
+  stampMs: ShardMs = 0;
   /** The index of the last examined entry that may change a key, by the key's lock. */
   private readonly lastWrites = new Map<number, LogIndex>();
   private keysMax = ADDED_KEYS_MAX;

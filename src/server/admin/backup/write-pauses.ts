@@ -8,6 +8,7 @@ import {
   META_GROUP,
   putOwnership,
   aheadOfWallMsOf,
+  toWallMs,
   type GroupId,
   type Histogram,
   type MetricsRegistry,
@@ -132,7 +133,7 @@ export class WritePauses {
         position: {
           ...{ id, firstSlot: kv.firstSlot, lastSlot: kv.lastSlot, index, term: raft.termAt(index) },
           version: kv.lastVersion,
-          timeMs: Math.max(wallMs, kv.timestampMs() - aheadOfWallMsOf(kv.wallOffset)),
+          timeMs: Math.max(wallMs, toWallMs(kv.timestampMs(), aheadOfWallMsOf(kv.wallOffset))),
           keys: kv.figures().items,
           memoryBytes: kv.charge,
           stateHash: kv.stateHash(),

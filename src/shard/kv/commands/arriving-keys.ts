@@ -2,6 +2,7 @@
  * How a command hands the shard a key that comes from elsewhere (state/moved-key.ts). Clients see such a key as a write,
  * so it has to fit into the same limits. An expiry of 0 means none.
  */
+import type { ShardMs } from '../../../foundation/base/index.js';
 import type { Collection, StoredItem } from '../../store/index.js';
 import type { EventName } from '../feed/feed-events.js';
 import { isWorthBorrowing } from '../long-values.js';
@@ -11,7 +12,7 @@ import type { CommandContext } from './command-context.js';
 /** What a command says about a key, besides its value. */
 export interface Arrival {
   readonly origin: Origin;
-  readonly expiryMs: number;
+  readonly expiryMs: ShardMs;
   readonly event: EventName;
   /** False if WATCH ignores the change of an existing key. */
   readonly isWatched?: boolean;

@@ -15,9 +15,13 @@ import {
   isLeaseValue,
   Prng,
   RESULT_MARK,
+  toShardMs,
+  toWallMs,
   type LinkedKeys,
   type LogIndex,
   type PlacementHint,
+  type WallMs,
+  type ShardMs,
 } from '../../../foundation/base/index.js';
 import {
   EncodedArguments,
@@ -125,7 +129,7 @@ export function invalidExpireText(name: string): string {
   return `ERR invalid expire time in '${name}' command`;
 }
 
-/** Special expiry values for `store`. Any other value is a time in milliseconds since the epoch. */
+/** Special expiry values for `store`. Any other value is a `ShardMs`. */
 export const NO_EXPIRY = -1;
 export const KEEP_EXPIRY = -2;
 
@@ -197,7 +201,7 @@ export class CommandContext implements CollectionHost {
    * For a read, this is the leader's clock. A key's expiry is checked against both this time and the shard's applied
    * timestamp. In `apply`, the two times are equal.
    */
-  nowMs = 0;
+  nowMs: ShardMs = 0;
   /**
    * How far the shard's time is ahead of the wall clock, in milliseconds. A write gets it from the log entry, and a
    * read from `local`.
@@ -514,7 +518,7 @@ export class CommandContext implements CollectionHost {
    */
   store(
     exists: boolean,
-    expiryMs: number,
+    expiryMs: ShardMs,
     bytes: Uint8Array,
     start: number,
     end: number,
@@ -541,7 +545,7 @@ export class CommandContext implements CollectionHost {
   /** Like `store`, with the value in argument `valueAt`. */
   storeArgument(
     exists: boolean,
-    expiryMs: number,
+    expiryMs: ShardMs,
     valueAt: number,
     eventWithExpiry: EventName = EventName['set expire'],
   ): boolean {
@@ -715,7 +719,7 @@ export class CommandContext implements CollectionHost {
     return this.state.work;
   }
 
-  get timestampMs(): number {
+  get timestampMs(): ShardMs {
     return this.state.timestampMs;
   }
 
@@ -893,7 +897,7 @@ export class CommandContext implements CollectionHost {
    * `movedBytes` is its `foundLeaseBytes` under the old key.
    * @throws LEASES_FULL, RESULTS_FULL
    */
-  checkLease(item: StoredItem, expiryMs: number, replaces: boolean, movedBytes = 0): void {
+  checkLease(item: StoredItem, expiryMs: ShardMs, replaces: boolean, movedBytes = 0): void {
     const { found } = this.state;
     if (this.isLimitedAsResult(item, expiryMs)) {
       const isCounted = replaces && countsAsResult(lifetimeOf(found));
@@ -916,7 +920,7 @@ export class CommandContext implements CollectionHost {
    * Like `checkLease`, for all keys and values in the arguments `[first, end)`, so that none is stored unless all fit.
    * @throws LEASES_FULL, RESULTS_FULL
    */
-  checkLeasePairs(first: number, end: number, expiryMs: number): void {
+  checkLeasePairs(first: number, end: number, expiryMs: ShardMs): void {
     if (this.hasLimitsByLifetime) this.checkResultPairs(first, end, expiryMs);
     if (this.leaseLimit === null) return;
     const { args, state } = this;
@@ -935,7 +939,7 @@ export class CommandContext implements CollectionHost {
     if (leaseCount > 0 && 2 * renewalCount < end - first) this.checkLeases(bytes, items);
   }
 
-  private countsAsLease(item: StoredItem, expiryMs: number): boolean {
+  private countsAsLease(item: StoredItem, expiryMs: ShardMs): boolean {
     if (this.ignoresLimits || !isLeaseValue(item.valueBytes, item.valueStart, item.valueEnd)) return false;
     const rule = this.state.rules.ruleOf(item);
     return (expiryMs !== 0 || (rule?.ttlMs ?? Infinity) !== Infinity) && !hasMemoryLimit(rule);
@@ -964,14 +968,14 @@ export class CommandContext implements CollectionHost {
     return this.leaseLimit !== null || this.state.rules.hasLimits;
   }
 
-  private isLimitedAsResult(item: StoredItem, expiryMs: number): boolean {
+  private isLimitedAsResult(item: StoredItem, expiryMs: ShardMs): boolean {
     const { state } = this;
     if (this.ignoresLimits || !state.keepsResults || !countsAsResult(lifetimeWithTtl(item))) return false;
     return expiryMs !== 0 || !state.rules.mayPersist(item);
   }
 
   /** It doesn't count what the pairs replace. */
-  private checkResultPairs(first: number, end: number, expiryMs: number): void {
+  private checkResultPairs(first: number, end: number, expiryMs: ShardMs): void {
     let [bytes, items] = [0, 0];
     for (let at = first; at < end; at += 2) {
       const draft = this.draftOfPair(at);
@@ -1050,22 +1054,18 @@ export class CommandContext implements CollectionHost {
   // Time and randomness.
 
   /** The wall clock as every replica sees it, in milliseconds since the epoch. */
-  get wallMs(): number {
-    return Math.max(this.nowMs, this.state.timestampMs) - this.aheadOfWallMs;
+  get wallMs(): WallMs {
+    return toWallMs(Math.max(this.nowMs, this.state.timestampMs), this.aheadOfWallMs);
   }
 
-  /**
-   * Converts a client's expiry to shard time. Shard time never goes backward. If all clocks jump forward and are then
-   * corrected, shard time stays ahead of the wall clock for a while, and it may also be behind (`WallOffset`). An
-   * absolute expiry is shifted by that difference.
-   */
-  expiryOf(timeMs: number, isAbsolute: boolean): number {
-    const expiryMs = timeMs + (isAbsolute ? this.aheadOfWallMs : this.state.timestampMs);
+  /** Converts a client's expiry, which is a wall-clock time or a TTL, to the shard's time. */
+  expiryOf(timeMs: number, isAbsolute: boolean): ShardMs {
+    const expiryMs = isAbsolute ? toShardMs(timeMs, this.aheadOfWallMs) : this.state.timestampMs + timeMs;
     return Math.min(Math.max(0, expiryMs), Number.MAX_SAFE_INTEGER);
   }
 
   /** Like `expiryOf`, for a key that arrives with its expiry. There, a time of 0 means none. */
-  arrivingExpiryOf(timeMs: number, isAbsolute: boolean): number {
+  arrivingExpiryOf(timeMs: number, isAbsolute: boolean): ShardMs {
     return timeMs === 0 ? 0 : Math.max(1, this.expiryOf(timeMs, isAbsolute));
   }
 

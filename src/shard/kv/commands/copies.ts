@@ -9,15 +9,16 @@ import {
   bytesOfElement,
   COLLECTION_TYPES,
   elementsOfPiece,
-  shiftFieldExpiry,
-  shiftPiece,
   ShortBytesError,
   STAGING_LOST,
   STAGING_TTL_MS,
   typeOfPiece,
+  fieldToShard,
+  pieceToWall,
   type ByteWriter,
   type CollectionType,
   type Element,
+  type ShardMs,
 } from '../../../foundation/base/index.js';
 import {
   beginCall,
@@ -117,7 +118,7 @@ function runReadRange(c: CommandContext): void {
   const item: StoredItem = kept ?? state.found;
   // A version's pieces must be the same at any time, so they include the hash fields that have expired.
   const piece = item.type === STRING_TYPE ? null : readPiece(item, index, hostForReading(c.work));
-  const bytes = piece === null ? c.foundValue : shiftPiece(piece.bytes, -c.aheadOfWallMs);
+  const bytes = piece === null ? c.foundValue : pieceToWall(piece.bytes, c.aheadOfWallMs);
   const { nextIndex = 0, size = -1 } = piece ?? {};
   const range = bytes.subarray(offset, offset + length);
   c.chargeBytes(size < 0 ? range.length : 8 * bytes.length);
@@ -185,14 +186,14 @@ export function addElement(
   { work, aheadOfWallMs }: CommandContext,
   collection: Collection,
   element: Element,
-  earliestMs = 1,
+  earliestMs: ShardMs = 1,
 ): boolean {
   work.charge(stepsForElement(element));
   const isHash = collection.type.name === 'hash';
   work.allocate(
     bytesOfElement(element) * (isHash ? Math.max(1, element.length - 1) : collection.type.trees.length),
   );
-  return collection.addElement(isHash ? shiftFieldExpiry(element, aheadOfWallMs, earliestMs) : element);
+  return collection.addElement(isHash ? fieldToShard(element, aheadOfWallMs, earliestMs) : element);
 }
 
 /**

@@ -11,8 +11,8 @@ import {
   bytesOfElement,
   equalBytes,
   isCollectionType,
-  shiftFieldExpiry,
   ShortBytesError,
+  fieldToWall,
   type ByteWriter,
   type Element,
 } from '../../../foundation/base/index.js';
@@ -137,7 +137,7 @@ function* chargedElements(
 ): Generator<Element, void> {
   for (const element of collection.elementsFrom(0)) {
     work.charge(stepsForElement(element) + stepsForBytes(bytesOfElement(element)));
-    yield collection.type.name === 'hash' ? shiftFieldExpiry(element, -aheadOfWallMs) : element;
+    yield collection.type.name === 'hash' ? fieldToWall(element, aheadOfWallMs) : element;
   }
 }
 

@@ -1,4 +1,5 @@
 /** Commands on the expiry of hash fields, and HGETDEL (docs/decisions/0147-hash-field-expiry.md). */
+import { toWallMs } from '../../../foundation/base/index.js';
 import {
   integerAt,
   isWord,
@@ -234,7 +235,7 @@ function runHpersist(c: CommandContext): RemainingWork {
 function putTime(c: CommandContext, { hash, firstAt, form }: FieldCall, i: number): void {
   if (findArgument(c, hash, firstAt + i) === ABSENT) return putInt(c.out, Outcome.absent);
   if (hash.fieldExpiryMs === 0) return putInt(c.out, Outcome.persistent);
-  const timeMs = hash.fieldExpiryMs - c.aheadOfWallMs - (isAbsolute(form) ? 0 : c.wallMs);
+  const timeMs = toWallMs(hash.fieldExpiryMs, c.aheadOfWallMs) - (isAbsolute(form) ? 0 : c.wallMs);
   putInt(c.out, Math.ceil(Math.max(0, timeMs) / unitMsOf(form)));
 }
 

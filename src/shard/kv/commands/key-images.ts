@@ -17,10 +17,10 @@ import {
   ByteWriter,
   CLOCK_AGREEMENT_MS,
   elementsOfPiece,
-  shiftPiece,
   typeOfPiece,
-  shiftExpiry,
   shiftFieldExpiry,
+  expiryToWall,
+  pieceToWall,
   type CollectionType,
 } from '../../../foundation/base/index.js';
 import {
@@ -116,7 +116,7 @@ export function* imageOfFound(
   const { wallOffset } = c.state;
   const isEstimated = wallOffset.isEstimated || c.aheadOfWallMs > aheadOfWallMsOf(wallOffset);
   w.u8(isEstimated ? form | ESTIMATED : form);
-  w.u64(exists ? shiftExpiry(found.expiryMs, -c.aheadOfWallMs) : 0);
+  w.u64(exists ? expiryToWall(found.expiryMs, c.aheadOfWallMs) : 0);
   w.u64(
     Math.max(
       c.clock.lastUs,
@@ -134,7 +134,7 @@ export function* imageOfFound(
   for (let index = 0; ;) {
     const { bytes, nextIndex } = readPiece(found, index, c);
     c.chargeBytes(PIECE_COST_FACTOR * bytes.length);
-    putValue(w, shiftPiece(bytes, -c.aheadOfWallMs));
+    putValue(w, pieceToWall(bytes, c.aheadOfWallMs));
     // An image repeats the field names that a stream's entries share, so it can be many times larger than the stream.
     if (w.length - IMAGE_HEAD_BYTES > bytesMax) return w.length - IMAGE_HEAD_BYTES;
     if ((index = nextIndex) === 0) return w.view();

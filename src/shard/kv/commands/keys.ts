@@ -1,5 +1,11 @@
 /** Commands on keys of any type. Commands on the whole keyspace are in keyspace.ts. DUMP and RESTORE are in dump.ts. */
-import { EMPTY_BYTES, equalBytes, PlacementHint, shiftExpiry } from '../../../foundation/base/index.js';
+import {
+  EMPTY_BYTES,
+  equalBytes,
+  PlacementHint,
+  expiryToWall,
+  type WallMs,
+} from '../../../foundation/base/index.js';
 import {
   DATABASE_COUNT,
   INT64_MIN,
@@ -88,10 +94,9 @@ export function ttlMsOfFound({ state, nowMs }: CommandContext): number {
   return expiryMs === 0 ? NEVER : Math.max(0, expiryMs - Math.max(nowMs, state.timestampMs));
 }
 
-/** The expiry in wall-clock time. */
-function expiryMsOfFound({ state, aheadOfWallMs }: CommandContext): number {
+function expiryMsOfFound({ state, aheadOfWallMs }: CommandContext): WallMs {
   const { expiryMs } = state.found;
-  return expiryMs === 0 ? NEVER : shiftExpiry(expiryMs, -aheadOfWallMs);
+  return expiryMs === 0 ? NEVER : expiryToWall(expiryMs, aheadOfWallMs);
 }
 
 /** Appends a key's TTL or expiry time in units of `unitMs`. Seconds are rounded, as in Redis. */

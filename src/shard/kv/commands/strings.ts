@@ -1,5 +1,5 @@
 /** Commands on strings. LCS is in lcs.ts, and the commands on bits are in bitmaps.ts and bitfield.ts. */
-import { EMPTY_BYTES, encodeUtf8, equalBytes } from '../../../foundation/base/index.js';
+import { EMPTY_BYTES, encodeUtf8, equalBytes, type ShardMs } from '../../../foundation/base/index.js';
 import {
   GROWN_VALUE_BYTES_MAX,
   hasWord,
@@ -107,7 +107,7 @@ function isOneOf(option: Option, list: readonly Option[]): boolean {
   return list.includes(option);
 }
 
-export function expiryAt(c: CommandContext, at: number, unit: Option): number {
+export function expiryAt(c: CommandContext, at: number, unit: Option): ShardMs {
   const timeMs = integerAt(c.args, at) * (unit === 'ex' || unit === 'exat' ? 1000 : 1);
   if (timeMs <= 0 || timeMs > EXPIRY_MS_MAX) reject(invalidExpireText(c.name));
   return c.expiryOf(timeMs, unit === 'exat' || unit === 'pxat');

@@ -4,6 +4,7 @@
  *
  * Changing a row of `Origin` changes what a log entry does, and so needs a new cluster version.
  */
+import type { ShardMs } from '../../../foundation/base/index.js';
 import { stepsForWrite } from '../../compute/index.js';
 import type { KeyCounts } from '../../protocol/index.js';
 import {
@@ -124,7 +125,7 @@ export function storeMovedKey(
 }
 
 /** The expiry that keeps a key alive at `nowMs`. See `Origin.ifExpired`. */
-export function extendedExpiry(expiryMs: number, nowMs: number): number {
+export function extendedExpiry(expiryMs: ShardMs, nowMs: ShardMs): ShardMs {
   return expiryMs === 0 ? 0 : Math.max(expiryMs, nowMs + 1);
 }
 

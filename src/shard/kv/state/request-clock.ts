@@ -5,6 +5,7 @@
  */
 
 /** If the wall clock falls further behind than this, it has been set back, and the ticks follow it. */
+import type { WallMs } from '../../../foundation/base/index.js';
 const LEAD_US_MAX = 1_000_000;
 /** The first tick of a millisecond is one of its first 900 microseconds. The rest is left for later ticks. */
 const FIRST_TICKS = 900;
@@ -18,7 +19,7 @@ export class RequestClock {
   ) {}
 
   /** Returns a tick that is later than all earlier ones. It is within `wallMs`, unless that millisecond is used up. */
-  tick(wallMs: number): number {
+  tick(wallMs: WallMs): number {
     const wholeMs = Math.floor(wallMs);
     // Programs take the low digits of TIME for random, so ticks must not always start at a whole millisecond.
     this.advanceTo(1000 * wholeMs + (mix(wholeMs) % FIRST_TICKS));
@@ -27,7 +28,7 @@ export class RequestClock {
   }
 
   /** Sets aside `count` ticks, and returns a clock that gives them out. */
-  reserve(wallMs: number, count: number): RequestClock {
+  reserve(wallMs: WallMs, count: number): RequestClock {
     const reserved = new RequestClock(this.tick(wallMs) - 1);
     this.advanceTo(reserved.lastUs + count);
     return reserved;
@@ -39,7 +40,7 @@ export class RequestClock {
   }
 
   /** Starts over if the wall clock has been set back. Otherwise, time would stop until that clock caught up. */
-  followBack(wallMs: number): void {
+  followBack(wallMs: WallMs): void {
     if (this.lastUs > 1000 * wallMs + LEAD_US_MAX) this.lastUs = 0;
   }
 }

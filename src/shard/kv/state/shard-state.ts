@@ -30,6 +30,7 @@ import {
   type Ownership,
   type Slot,
   type SlotRange,
+  type ShardMs,
 } from '../../../foundation/base/index.js';
 import {
   chargeLimit,
@@ -167,8 +168,8 @@ export class ShardState {
   table: Table;
   /** The cluster version that this shard's log has reached (`raiseVersion`). It never decreases. */
   clusterVersion = KNOWN_VERSIONS.max;
-  /** The highest timestamp of an applied entry, in milliseconds since the epoch. */
-  timestampMs = 0;
+  /** The highest timestamp of an applied entry. */
+  timestampMs: ShardMs = 0;
   /** How that time differs from the wall clock, according to the last applied entry. */
   wallOffset = NO_WALL_OFFSET;
   readonly clock = new RequestClock();
@@ -492,12 +493,12 @@ export class ShardState {
   }
 
   /** Starts applying an entry with this timestamp. */
-  beginEntry(timestampMs: number): void {
+  beginEntry(timestampMs: ShardMs): void {
     this.advanceTime(timestampMs);
     this.sender?.beginEntry(this.timestampMs);
   }
 
-  advanceTime(timestampMs: number): void {
+  advanceTime(timestampMs: ShardMs): void {
     if (timestampMs <= this.timestampMs) return;
     this.sessions.onTime(this.timestampMs, timestampMs);
     this.debt.onTime(timestampMs - this.timestampMs);
@@ -539,7 +540,7 @@ export class ShardState {
    * For a cold value, only the length is loaded until `loadFound` is called, so that the caller can charge for the read
    * first.
    */
-  find(bytes: Uint8Array, start: number, end: number, nowMs: number): boolean {
+  find(bytes: Uint8Array, start: number, end: number, nowMs: ShardMs): boolean {
     const { found } = this;
     // The hash is a signed integer, because V8 allocates memory for an argument or result above 2^31 unless it inlines
     // the call.
@@ -566,7 +567,7 @@ export class ShardState {
   }
 
   /** Resets the idle time of the key of the last `find`. */
-  touch(clock: { readonly nowMs: number }): void {
+  touch(clock: { readonly nowMs: ShardMs }): void {
     this.idleTimes.touch(this, clock);
   }
 
@@ -684,7 +685,7 @@ export class ShardState {
   }
 
   /** Whether the item in `found` is not expired, by the same rule as in `find`. */
-  isLive(nowMs: number): boolean {
+  isLive(nowMs: ShardMs): boolean {
     const { expiryMs, type } = this.found;
     if (type === EXPIRING_HASH_TYPE && !this.hasLiveField(nowMs)) return false;
     if (expiryMs === 0) return true;
@@ -693,7 +694,7 @@ export class ShardState {
     return true;
   }
 
-  private hasLiveField(nowMs: number): boolean {
+  private hasLiveField(nowMs: ShardMs): boolean {
     const { found, timestampMs } = this;
     if ((endMsOf(found) || Infinity) <= timestampMs) return false;
     this.needsTime ||= nowMs > timestampMs && (nextExpiryMsOf(found, timestampMs) || Infinity) <= nowMs;
@@ -825,7 +826,7 @@ export class ShardState {
   }
 
   /** Gives the found item a new expiry (0 for none) and a new version. */
-  putFoundWithExpiry(expiryMs: number): void {
+  putFoundWithExpiry(expiryMs: ShardMs): void {
     const { found } = this;
     if (this.rules.isEmpty) found.expiryMs = expiryMs;
     else this.rules.setExpiry(this, found, expiryMs);

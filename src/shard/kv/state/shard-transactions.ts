@@ -15,6 +15,7 @@ import {
   ByteWriter,
   type GroupId,
   type MapVersion,
+  type ShardMs,
 } from '../../../foundation/base/index.js';
 import {
   expectEnd,
@@ -36,7 +37,7 @@ import type { Pausable, WorkBudget } from '../../compute/index.js';
 /** What a part's results depend on, besides its keys. */
 export interface PartMoment {
   /** The log's time at the transaction's first `prepare` in this shard. */
-  readonly timeMs: number;
+  readonly timeMs: ShardMs;
   readonly aheadOfWallMs: number;
   /** The shard's latest tick before the part ran (request-clock.ts). */
   readonly clockUs: number;

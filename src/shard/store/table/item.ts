@@ -3,7 +3,7 @@
  * that fills it, changes any table or reclaims memory (reclaim.ts), after which its bytes may be zeros or another item's.
  * The arenas that it points to can't be garbage collected while the view is reachable.
  */
-import { copyInto, EMPTY_BYTES } from '../../../foundation/base/index.js';
+import { copyInto, EMPTY_BYTES, type ShardMs } from '../../../foundation/base/index.js';
 import type { Forest } from './tree.js';
 import { copyWords, type ViewedBytes } from './word-copy.js';
 
@@ -29,8 +29,8 @@ export class Item {
    * The shard's version when the item was last written, at least 1. Every change in a shard raises the shard's version.
    */
   version = 0;
-  /** When the item expires, in milliseconds since the epoch. 0 means never. */
-  expiryMs = 0;
+  /** When the item expires, in its shard's time. 0 means never. */
+  expiryMs: ShardMs = 0;
   /** The item's position in the table. Set by the table, valid until the table changes. */
   position = 0;
   keyBytes: Uint8Array = EMPTY_BYTES;

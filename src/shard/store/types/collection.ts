@@ -5,7 +5,12 @@
  * byte strings, called records. The table, checkpoints, the state hash and the undo journal see only records, and
  * commands see only the subclass.
  */
-import { ByteWriter, type CollectionType, type Element } from '../../../foundation/base/index.js';
+import {
+  ByteWriter,
+  type CollectionType,
+  type Element,
+  type ShardMs,
+} from '../../../foundation/base/index.js';
 import type { StoredItem } from '../table/item.js';
 import { Forest, Tree } from '../table/tree.js';
 import { stepsForBytes, stepsForKey, WorkBudget, type Pausable } from '../../compute/index.js';
@@ -83,7 +88,7 @@ export abstract class Collection implements RecordsOwner {
   keyAt = 0;
   /** Whether its key exists. */
   exists = false;
-  expiryMs = 0;
+  expiryMs: ShardMs = 0;
   /** Whether it has changed since it was opened or saved. */
   isChanged = false;
   work = NO_WORK;
