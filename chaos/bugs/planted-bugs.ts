@@ -90,7 +90,7 @@ export const PLANTED_BUGS: Readonly<Record<BugName, PlantedBug>> = {
     edits: [
       {
         file: 'shard/kv/requests/request-runner.js',
-        from: 'context.isWrite && hasSession(bytes, start)',
+        from: 'context.request.isWrite && hasSession(bytes, start)',
         to: 'false',
       },
     ],

@@ -89,13 +89,13 @@ const FOLLOWED_KEYS = 1024;
 
 /** The command that has just looked up a key. */
 export interface KeyLookup {
-  readonly keyBytes: Uint8Array;
-  readonly keyStart: number;
-  readonly keyEnd: number;
-  readonly nowMs: number;
-  readonly name: string;
-  readonly isWrite: boolean;
-  readonly isUncounted: boolean;
+  readonly command: {
+    readonly name: string;
+    readonly keyBytes: Uint8Array;
+    readonly keyStart: number;
+    readonly keyEnd: number;
+  };
+  readonly request: { readonly nowMs: number; readonly isWrite: boolean; readonly isUncounted: boolean };
   readonly state: {
     readonly database: number;
     readonly lookupHash: number;
@@ -198,7 +198,7 @@ export class KeySampler {
     if (--this.countdown === 0) this.sample(lookup, isThere);
     if (isThere || (lookup.state.lookupHash & this.followedMask) !== 0) return;
     // A write may be a delete, which has no change to report, but would have removed the key from a larger cache too.
-    if (lookup.isWrite) this.causes?.forgetEviction(lookup.state.lookupHash);
+    if (lookup.request.isWrite) this.causes?.forgetEviction(lookup.state.lookupHash);
     else this.explain(lookup);
   }
 
@@ -221,12 +221,13 @@ export class KeySampler {
 
   private sample(lookup: KeyLookup, isThere: boolean): void {
     const { found, database, placements } = lookup.state;
+    const { keyBytes, keyStart, keyEnd } = lookup.command;
     const weight = this.oneIn;
     const use: SampledUse = {
       key: keyOf(lookup),
       database,
-      slot: placements.slotOf(database, lookup.keyBytes, lookup.keyStart, lookup.keyEnd),
-      kind: lookup.isWrite ? 'write' : isThere ? 'hit' : 'miss',
+      slot: placements.slotOf(database, keyBytes, keyStart, keyEnd),
+      kind: lookup.request.isWrite ? 'write' : isThere ? 'hit' : 'miss',
       valueBytes: isThere ? found.valueEnd - found.valueStart : 0,
       weight,
     };
@@ -265,7 +266,7 @@ export class KeySampler {
   }
 
   private explain(lookup: KeyLookup): void {
-    const cause = this.causes?.explainMiss(lookup.state.lookupHash, lookup.nowMs) ?? null;
+    const cause = this.causes?.explainMiss(lookup.state.lookupHash, lookup.request.nowMs) ?? null;
     if (cause === null) return;
     const weight = this.followedMask + 1;
     const counts = this.prefixes.of(keyOf(lookup));
@@ -299,11 +300,17 @@ export class KeySampler {
 /** Clients send these beside a read or write of the value, so they would count the application's call twice. */
 const TTL_COMMANDS = new Set(['ttl', 'pttl', 'expiretime', 'pexpiretime']);
 
-function isCountedRead({ isWrite, isUncounted, name, keyBytes, keyStart, keyEnd }: KeyLookup): boolean {
-  return !isWrite && !isUncounted && !TTL_COMMANDS.has(name) && !isSdkKey(keyBytes, keyStart, keyEnd);
+function isCountedRead({ request, command }: KeyLookup): boolean {
+  const { name, keyBytes, keyStart, keyEnd } = command;
+  return (
+    !request.isWrite &&
+    !request.isUncounted &&
+    !TTL_COMMANDS.has(name) &&
+    !isSdkKey(keyBytes, keyStart, keyEnd)
+  );
 }
 
-function keyOf({ keyBytes, keyStart, keyEnd }: KeyLookup): Uint8Array {
+function keyOf({ command: { keyBytes, keyStart, keyEnd } }: KeyLookup): Uint8Array {
   return keyBytes.subarray(keyStart, keyEnd);
 }
 

@@ -258,9 +258,7 @@ class ShardKv implements Kv, LocalState {
     while (this.isApplying) this.continueApply();
     const { state, writes } = this;
     this.cancelRead();
-    writes.context.index = index;
-    writes.context.ceilingBytes = Infinity;
-    writes.context.leaseLimit = null;
+    writes.context.entry.begin(index);
     if (term !== this.feed.term) state.idleTimes.restart();
     this.feed.advance(index, term);
     const isReadable = data.length > 0 && this.readFrame(data);
@@ -325,7 +323,7 @@ class ShardKv implements Kv, LocalState {
       // A read is in the log only to preserve its client's order. It can be skipped on replicas where no caller is
       // waiting, unless its reply is stored.
       const isRead = start < end && !isWriteOp(data[start] as number) && !hasTag(data, start);
-      if (isRead && !reads.isPaused) reads.context.ownClock = this.reserveTicks(data, start, end);
+      if (isRead && !reads.isPaused) reads.context.request.ownClock = this.reserveTicks(data, start, end);
       if (!isRead || results !== null) {
         const runner = isRead ? reads : writes;
         runner.sliceSteps = sliceSteps;
@@ -336,7 +334,7 @@ class ShardKv implements Kv, LocalState {
           state.hasCaller = results !== null;
           const debt = isRead ? this.readDebt : state.debt;
           const isSkipped = entry.skipped?.includes(entry.position) === true;
-          runner.context.nowMs = state.timestampMs;
+          runner.context.request.nowMs = state.timestampMs;
           if (!runner.start(data, start, end, debt, out, isSkipped)) return false;
         }
         sliceSteps = runner.sliceSteps;
@@ -348,7 +346,7 @@ class ShardKv implements Kv, LocalState {
       }
       entry.at = end;
     }
-    return !writes.context.isMarked || this.sumUp(sliceSteps);
+    return !writes.context.entry.isMarked || this.sumUp(sliceSteps);
   }
 
   /** Hashes large values for one slice, since a `mark` needs the state's hash. Returns true when none is left. */
@@ -378,7 +376,7 @@ class ShardKv implements Kv, LocalState {
     const { clock, timestampMs } = this.state;
     return count === 0
       ? null
-      : clock.reserve(toWallMs(timestampMs, this.writes.context.aheadOfWallMs), count);
+      : clock.reserve(toWallMs(timestampMs, this.writes.context.entry.aheadOfWallMs), count);
   }
 
   private prefetchRequests(entry: RunningEntry): void {
@@ -422,9 +420,8 @@ class ShardKv implements Kv, LocalState {
     // Skip the state hash while a large value hasn't been hashed yet, such as after an append, because hashing the
     // value takes a full pass over it. After an entry with a `mark` command, all values have been hashed.
     if (this.state.databases.unsummedTable !== null) return;
-    context.isMarked = false;
     hashState(this.state, this.digest);
-    this.hashHistory.record(context.index, this.digest.a, this.digest.b);
+    this.hashHistory.record(context.entry.index, this.digest.a, this.digest.b);
   }
 
   read(bytes: Uint8Array, start: number, end: number, nowMs: ShardMs, out: ByteWriter): ReadStatus {
@@ -453,10 +450,10 @@ class ShardKv implements Kv, LocalState {
     if (readAtMs !== 0) state.timestampMs = readAtMs;
     state.needsTime = false;
     state.isFollowerRead = this.isFollower;
-    reads.context.ownClock = null;
+    reads.context.request.ownClock = null;
     state.isReading = state.hasCaller = true;
     reads.sliceSteps = this.sliceSteps;
-    reads.context.nowMs = nowMs;
+    reads.context.request.nowMs = nowMs;
     return this.endReadSlice(reads.start(bytes, start, end, null, out), appliedMs);
   }
 
@@ -613,9 +610,9 @@ class ShardKv implements Kv, LocalState {
     const { context } = this.writes;
     this.assertBetweenEntries();
     state.slotMigration.isSealed = false;
-    context.nowMs = state.timestampMs;
+    context.request.nowMs = state.timestampMs;
     context.beginRequest(applyOut);
-    context.isWrite = true;
+    context.request.isWrite = true;
     state.work.beginSlice();
     for (const pause of undoAllPops(context, state)) {
       yield pause;
@@ -909,7 +906,7 @@ class ShardKv implements Kv, LocalState {
         timestampMs = state.wallOffset.isEstimated ? state.timestampMs : timestampMs - state.wallOffset.lagMs;
       else state.wallOffset = offset;
       const aheadOfWallMs = aheadOfWallMsOf(state.wallOffset);
-      this.writes.context.aheadOfWallMs = aheadOfWallMs;
+      this.writes.context.entry.aheadOfWallMs = aheadOfWallMs;
       this.readDebt.onTime(Math.max(0, timestampMs - state.timestampMs));
       state.beginEntry(timestampMs);
       state.clock.followBack(toWallMs(state.timestampMs, aheadOfWallMs));

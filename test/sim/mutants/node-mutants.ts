@@ -174,7 +174,7 @@ const TRANSACTION_MUTANTS: readonly Mutant[] = [
     },
     file: 'src/shard/kv/transactions/transaction.ts',
     find: '    if (!isFull) {',
-    replace: `    if (at === end && c.index % 50 === 0) putNil(out);
+    replace: `    if (at === end && c.entry.index % 50 === 0) putNil(out);
     else if (!isFull) {`,
   },
 ];

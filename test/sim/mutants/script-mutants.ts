@@ -17,7 +17,7 @@ export const SCRIPT_MUTANTS: readonly Mutant[] = [
     rule: 'every script gets its own random numbers',
     arena: ARENA,
     file: 'src/shard/kv/scripts/script-host.ts',
-    find: 'seedOf(this.timeUs, this.context.salt)',
+    find: 'seedOf(this.timeUs, this.context.request.salt)',
     replace: 'seedOf(this.context.state.timestampMs, this.context.state.lastVersion)',
   },
   {
@@ -25,7 +25,7 @@ export const SCRIPT_MUTANTS: readonly Mutant[] = [
     rule: 'every request picks its own random members',
     arena: ARENA,
     file: 'src/shard/kv/commands/command-context.ts',
-    find: 'seedOf(this.clock.tick(this.wallMs), this.salt)',
+    find: 'seedOf(this.clock.tick(this.wallMs), this.request.salt)',
     replace: 'seedOf(this.state.timestampMs, this.state.lastVersion)',
   },
   {

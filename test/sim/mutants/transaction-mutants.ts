@@ -218,7 +218,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     rule: 'no limit rejects a committed part',
     arena: scenario('readOnly'),
     file: PARTS,
-    find: 'state.readOnly.isOn && !c.ignoresLimits && ',
+    find: 'state.readOnly.isOn && !c.part.ignoresLimits && ',
     replace: 'state.readOnly.isOn && ',
   },
   {

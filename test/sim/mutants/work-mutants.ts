@@ -75,8 +75,8 @@ export const WORK_MUTANTS: readonly Mutant[] = [
     rule: "a write gets the wall clock from its entry, not from the replica's own clock",
     arena: hostile('clocks_step', 'clock'),
     file: 'src/shard/kv/kv.ts',
-    find: 'this.writes.context.aheadOfWallMs = aheadOfWallMs;',
-    replace: 'this.writes.context.aheadOfWallMs = this.aheadOfWallMs;',
+    find: 'this.writes.context.entry.aheadOfWallMs = aheadOfWallMs;',
+    replace: 'this.writes.context.entry.aheadOfWallMs = this.aheadOfWallMs;',
   },
   {
     name: 'cold-compile-is-charged',

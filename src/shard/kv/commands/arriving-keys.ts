@@ -80,14 +80,14 @@ function receive(
 ): void {
   const { state } = c;
   const { arriving } = state;
-  arriving.item.setKey(c.keyBytes, c.keyStart, c.keyEnd);
+  arriving.item.setKey(c.command.keyBytes, c.command.keyStart, c.command.keyEnd);
   arriving.item.hash = state.lookupHash;
   arriving.item.expiryMs = expiryMs;
   arriving.replaced = exists ? state.found : null;
   arriving.event = event;
   arriving.isWatched = isWatched || !exists;
   try {
-    if (state.storeArriving(origin, checkLimits)) c.storedVersion = state.lastVersion;
+    if (state.storeArriving(origin, checkLimits)) c.request.storedVersion = state.lastVersion;
   } finally {
     arriving.release();
   }

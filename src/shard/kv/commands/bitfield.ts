@@ -111,7 +111,7 @@ function runBitfield(c: CommandContext): RemainingWork {
   c.state.work.charge(Math.min(Math.ceil(c.args.count / 4), ACTIONS_MAX) * ACTION_STEPS);
   checkActions(c.args);
   const { from, to, writtenTo } = span;
-  if (writtenTo > 0 && !c.isWrite) reject('ERR BITFIELD_RO only supports the GET subcommand');
+  if (writtenTo > 0 && !c.request.isWrite) reject('ERR BITFIELD_RO only supports the GET subcommand');
   if (writtenTo > c.grownBytesMax) rejectOverLimit(BAD_BIT_OFFSET);
   const exists = c.findString(1);
   const value = exists ? c.foundValue : EMPTY_BYTES;

@@ -269,7 +269,7 @@ export function popFromFirst(
   endAt: number,
   pop: PopFound,
 ): RemainingWork {
-  c.count = 0;
+  c.command.count = 0;
   return c.repeat(pop, firstAt, endAt, isMissing, popIfFound);
 }
 
@@ -277,19 +277,19 @@ export function popFromFirst(
 type PopFound = (c: CommandContext, keyAt: number) => RemainingWork;
 
 function isMissing(c: CommandContext, _pop: PopFound, at: number): boolean {
-  if (c.find(at)) c.count = at;
-  return c.count === 0;
+  if (c.find(at)) c.command.count = at;
+  return c.command.count === 0;
 }
 
 function popIfFound(c: CommandContext, pop: PopFound): RemainingWork {
-  return c.count === 0 ? putNullArray(c.out) : pop(c, c.count);
+  return c.command.count === 0 ? putNullArray(c.out) : pop(c, c.command.count);
 }
 
 // Replies. A command writes its reply before it removes anything, so no data is lost if the reply is too large.
 
 /** @throws REPLY_TOO_LARGE */
 export function putElement(c: ReplyContext, bytes: Uint8Array, start: number, end: number): void {
-  replyCount(c, ++c.replyElements);
+  replyCount(c, ++c.command.replyElements);
   checkReplyBytes(c, end - start);
   putBytes(c.out, bytes, start, end);
   c.work.shortenSlice(stepsForBytes(end - start));
@@ -378,7 +378,7 @@ export function* runRandomMembers<M extends Members>(
   const { size } = members;
   if (size === 0) return args.count === 2 ? putNil(out) : putArray(out, 0);
   // A short request can ask for any number of repetitions, so their size stays limited.
-  if (exact < 0) c.streams = null;
+  if (exact < 0) c.request.streams = null;
   const count = replyCount(c, exact < 0 ? -Number(exact) : Math.min(size, Number(exact)));
   const put = hasValues ? putPair : putMember;
   if (args.count > 2) (hasValues ? putPairs : putArray)(out, count);
@@ -417,7 +417,7 @@ export function* runMemberScan<M extends Members>(
     const flag = wordAt(args, at, ['novalues', 'noscores']);
     if (flag !== undefined) {
       const owner = flag === 'novalues' ? 'hscan' : 'zscan';
-      if (c.name !== owner)
+      if (c.command.name !== owner)
         reject(`ERR ${flag.toUpperCase()} option can only be used in ${owner.toUpperCase()}`);
       [width, put] = [1, putMember];
     } else if (at + 1 === args.count) reject(SYNTAX_ERROR);

@@ -18,8 +18,6 @@ import {
   toShardMs,
   toWallMs,
   type LinkedKeys,
-  type LogIndex,
-  type PlacementHint,
   type WallMs,
   type ShardMs,
 } from '../../../foundation/base/index.js';
@@ -77,6 +75,7 @@ import {
   type RemainingWork,
   type WorkBudget,
 } from '../../compute/index.js';
+import { CommandScope, EntryScope, PartScope, RequestScope } from './context-scopes.js';
 import { UsedKeys } from '../state/used-keys.js';
 import { LOCK_CONFLICT, lockOf } from '../lock-table.js';
 import {
@@ -172,125 +171,60 @@ export interface LocalState {
 }
 
 /** What is needed to append a collection's elements to a result. */
-export type ReplyContext = Pick<
+export interface ReplyContext extends Pick<
   CommandContext,
-  'out' | 'work' | 'streams' | 'resultAt' | 'replyElements' | 'replyElementsMax' | 'replyBytesMax'
->;
-
-/**
- * Replaces the lock check while the shard runs its part of a cross-shard transaction. Its methods may throw, like
- * `checkKey`.
- */
-export interface KeyGuard {
-  /** Called for each key that the part uses. The key is in the selected database. */
-  onKey(bytes: Uint8Array, start: number, end: number): void;
-  onWholeShard(): void;
+  'out' | 'work' | 'replyElementsMax' | 'replyBytesMax'
+> {
+  readonly request: Pick<RequestScope, 'streams'>;
+  readonly command: Pick<CommandScope, 'resultAt' | 'replyElements'>;
 }
 
 export class CommandContext implements CollectionHost {
+  // What lasts for one entry, request, part or command (context-scopes.ts).
+
+  readonly entry = new EntryScope();
+  readonly request = new RequestScope();
+  readonly part = new PartScope();
+  readonly command = new CommandScope();
+
+  // The input and output, which nearly every command uses.
+
   /** Reads the request that is running. */
   readonly reader = new ByteReader(EMPTY_BYTES);
   /** Holds the arguments of a command that is read from a request. */
   readonly decodedArgs = new EncodedArguments();
-  /** The name and arguments of the command that is running, which may be inside a transaction or a script. */
-  name = '';
+  /** The arguments of the command that is running. */
   args: Arguments = this.decodedArgs;
-  isWrite = false;
+  /** Takes the request's result. A command inside a script has its own writer. */
   out = new ByteWriter();
-  /**
-   * For a read, this is the leader's clock. A key's expiry is checked against both this time and the shard's applied
-   * timestamp. In `apply`, the two times are equal.
-   */
-  nowMs: ShardMs = 0;
-  /**
-   * How far the shard's time is ahead of the wall clock, in milliseconds. A write gets it from the log entry, and a
-   * read from `local`.
-   */
-  aheadOfWallMs = 0;
-  /** The index of the entry that is being applied. */
-  index: LogIndex = 0;
-  /** Set by a `setCeiling` command for the rest of the entry. See `isAboveCeiling`. */
-  ceilingBytes = Infinity;
-  /** Set by a `limitLeases` command for the rest of the entry. */
-  leaseLimit: LeaseAmount | null = null;
-  /** The shard's last version when the request began. */
-  versionBefore = 0;
-  /** Set by a `mark` command: the state's hash after this entry has to be recorded. */
-  isMarked = false;
-  /** The version that `store` gave its key. With it, a request with `HeaderFlag.withVersion` needs no second lookup. */
-  storedVersion = 0;
-  /** The key of the last lookup. */
-  keyBytes: Uint8Array = EMPTY_BYTES;
-  keyStart = 0;
-  keyEnd = 0;
-  /** The running script, or null. */
-  script: {
-    readonly canCatchOutOfMemory: boolean;
-    readonly facts: { idleSecondsOf(item: StoredItem): number | undefined } | null;
-    placementHint(): PlacementHint;
-  } | null = null;
+
+  // What lasts as long as the shard, or as a scratch state.
+
+  /** In the context of a scratch state (transactions/remote-keys.ts), the context of the shard's own state. */
+  outer: CommandContext | null = null;
+  /** In a trial run (requests/trial-run.ts), the shard's own watches. */
+  outerWatches: ReplicatedState['watches'] | null = null;
+  /** Not replicated. When it rises, the leader asks for a larger budget. */
+  lackOfMemoryCount = 0;
+  /** Not replicated. The last collection that didn't fit, so that the leader can make room when the command is retried. */
+  rejectedResult = { hash: 0, bytes: 0, timestampMs: 0 };
   /**
    * The script that finished last. The next one takes over its buffer. It also serves as a sample
    * (shard/lua/samples.ts).
    */
   lastScript: { readonly result: ByteWriter } | null = null;
-  /** Not replicated. When it rises, the leader asks for a larger budget. */
-  lackOfMemoryCount = 0;
-  /** Not replicated. The last collection that didn't fit, so that the leader can make room when the command is retried. */
-  rejectedResult = { hash: 0, bytes: 0, timestampMs: 0 };
-  /** A counter for the functions that `forEachKey` and `repeat` call. It is 0 when a command starts. */
-  count = 0;
-  /** Any other data that a command needs to pass to those functions. */
-  options = 0;
-  /** Where the result of the running command begins in `out`. */
-  resultAt = 0;
-  /** Number of elements, fields, values and scores in that result so far. */
-  replyElements = 0;
-  /** The size of the collection in which the running command builds its result, if any. */
-  builtBytes = 0;
-  /** Whether the request has `HeaderFlag.sliced`. */
-  isSliced = false;
-  /** Whether the running command or script has `HeaderFlag.noTouch`. */
-  isNoTouch = false;
-  /** Whether the running request has `HeaderFlag.uncounted`. */
-  isUncounted = false;
-  /** Whether lookups reset the idle times of existing keys. */
-  touchesKeys = false;
-  /** The last argument whose key the running command has reported as missing. */
-  missedAt = 0;
-  /** Whether the whole request is one command on one key. */
-  hasOneKey = false;
-  /** Set if the running command is a read whose result may be streamed. The command may clear it. */
-  streams: ResultStreamer | null = null;
-  /** In the context of a scratch state (transactions/remote-keys.ts), the context of the shard's own state. */
-  outer: CommandContext | null = null;
-  /** The reverse of `outer`, while a request runs on a scratch state. */
-  inner: CommandContext | null = null;
-  /** In a trial run (requests/trial-run.ts), the shard's own watches. */
-  outerWatches: ReplicatedState['watches'] | null = null;
-  /** Whether the running command must run even when memory is full (its definition has `growth: null`). */
-  needsNoMemory = false;
-
+  /** The runner clears it for each request. */
   readonly usedKeys = new UsedKeys();
-  /** Set while a part of a cross-shard transaction runs. */
-  guard: KeyGuard | null = null;
-  /** See `setIgnoresLimits`. */
-  ignoresLimits = false;
-  /** Set if the request's ticks don't come from the usual clock, but were set aside for it or are being repeated. */
-  ownClock: RequestClock | null = null;
-  /** Gives shards different random numbers for the same tick. */
-  salt = 0;
-  /** Whether the running write has used `random`. */
-  isSeeded = false;
-  /** Frees the resources of a paused request that is abandoned. */
-  onAbandoned: (() => void) | null = null;
   private readonly prng = new Prng(0);
+  private keptScratch = EMPTY_BYTES;
+
+  // What the running command holds. `closeCollections` releases its collections, and `beginRequest` its buffer.
+
   private readonly opened: Collection[] = [];
   /** The collection whose key was looked up last, if the shard's hash table hasn't been used since. */
   private lookedUp: Collection | null = null;
   /** Whether the running command has begun to change a stored collection. */
   private isEditing = false;
-  private keptScratch = EMPTY_BYTES;
   private largeScratch: Uint8Array | null = null;
 
   constructor(
@@ -300,31 +234,26 @@ export class CommandContext implements CollectionHost {
     readonly valueBytesMax: number,
   ) {}
 
-  /** The caller also sets `nowMs`. V8 would allocate such a large number if it were an argument. */
+  /** The caller first sets `request.nowMs` and `request.ownClock`. */
   beginRequest(out: ByteWriter): void {
-    this.out = out;
-    this.versionBefore = this.state.lastVersion;
-    this.script = this.streams = null;
-    this.isSliced = this.hasOneKey = this.touchesKeys = false;
-    this.largeScratch = null;
-    this.state.isDraining = false;
+    const { state, local, request } = this;
     // The replica's own ticks may coincide with the shard's, so they need another salt.
-    const { local } = this;
-    this.salt = local !== null && this.ownClock === null ? local.readSalt : this.state.ownership.firstSlot;
-    if (local === null) this.isSeeded = false;
-    else {
-      this.aheadOfWallMs = local.aheadOfWallMs;
-      local.streams?.beginRequest();
-    }
+    const salt = local !== null && request.ownClock === null ? local.readSalt : state.ownership.firstSlot;
+    request.begin(state.lastVersion, salt);
+    this.resetRandom();
+    this.out = out;
+    this.largeScratch = null;
+    this.command.touchesKeys = state.isDraining = false;
+    if (local === null) return;
+    this.entry.aheadOfWallMs = local.aheadOfWallMs;
+    local.streams?.beginRequest();
   }
 
   /** Called when a paused request will never be resumed. */
-  abandonPart(): void {
-    this.onAbandoned?.();
+  abandonRequest(): void {
+    this.part.abandon();
     this.local?.streams?.discard();
-    this.guard = null;
-    this.ignoresLimits = false;
-    this.ownClock = null;
+    this.request.ownClock = null;
   }
 
   // Keys.
@@ -337,8 +266,8 @@ export class CommandContext implements CollectionHost {
     const { args } = this;
     if (this.findKey(args.bytes, args.start(keyAt), args.end(keyAt), isSampled)) return true;
     // A command may look up its keys twice, and a committed part has run before.
-    if (isSampled && keyAt > this.missedAt && !this.ignoresLimits)
-      this.state.reportMiss(this.name, args, (this.missedAt = keyAt));
+    if (isSampled && keyAt > this.command.missedAt && !this.part.ignoresLimits)
+      this.state.reportMiss(this.command.name, args, (this.command.missedAt = keyAt));
     return false;
   }
 
@@ -355,17 +284,17 @@ export class CommandContext implements CollectionHost {
   /** Like `find`, for the key `bytes[start, end)`. */
   findKey(bytes: Uint8Array, start: number, end: number, isSampled = true): boolean {
     this.checkKey(bytes, start, end);
-    this.keyBytes = bytes;
-    this.keyStart = start;
-    this.keyEnd = end;
+    const { state, request, command } = this;
+    command.keyBytes = bytes;
+    command.keyStart = start;
+    command.keyEnd = end;
     this.lookedUp = null;
-    const { state } = this;
-    const isThere = state.find(bytes, start, end, this.nowMs);
+    const isThere = state.find(bytes, start, end, request.nowMs);
     state.work.spend(stepsForLookup(end - start, state.lookupWasCold));
     // A write may be about to create a missing key.
-    if (isThere ? this.touchesKeys : this.isWrite) state.touch(this);
-    if (isThere && this.touchesKeys) state.countUse(bytes, start, end, this.local !== null);
-    if (isThere) state.noteRead(this.touchesKeys);
+    if (isThere ? command.touchesKeys : request.isWrite) state.touch(request);
+    if (isThere && command.touchesKeys) state.countUse(bytes, start, end, this.local !== null);
+    if (isThere) state.noteRead(command.touchesKeys);
     if (isThere) this.earnForFound();
     if (isThere && state.lookupWasCold) this.loadFound();
     if (isSampled) state.onLookup(this, isThere);
@@ -374,7 +303,8 @@ export class CommandContext implements CollectionHost {
 
   /** Repeats a write's last lookup after a pause. Like `lookUpAgain`, it isn't charged. */
   findAgain(): void {
-    if (this.state.find(this.keyBytes, this.keyStart, this.keyEnd, this.nowMs)) this.state.loadFound();
+    const { keyBytes, keyStart, keyEnd } = this.command;
+    if (this.state.find(keyBytes, keyStart, keyEnd, this.request.nowMs)) this.state.loadFound();
   }
 
   /** A key and a string value earn their steps at once. A collection's elements earn theirs when they are visited. */
@@ -382,8 +312,8 @@ export class CommandContext implements CollectionHost {
     const { found, work, lookupHash, lookupWasCold } = this.state;
     const bytes = this.foundLength;
     const isString = found.type === STRING_TYPE;
-    if (isString && bytes <= SMALL_VALUE_BYTES_MAX && this.script === null && !lookupWasCold) return;
-    if (found.version > this.versionBefore) return;
+    if (isString && bytes <= SMALL_VALUE_BYTES_MAX && this.request.script === null && !lookupWasCold) return;
+    if (found.version > this.request.versionBefore) return;
     let elements = isString ? 0 : Math.min(PACKED_COUNT_MAX, bytes >>> 1);
     if (found.forest !== null) elements = found.forest.recordCount;
     // The version tells equal keys in different databases apart, and SWAPDB doesn't change it.
@@ -409,7 +339,8 @@ export class CommandContext implements CollectionHost {
     if (end - start > KEY_BYTES_MAX) rejectOverLimit(KEY_TOO_LONG);
     this.state.work.spend(stepsForKey(end - start));
     if (this.state.ownsKey(bytes, start, end)) {
-      const { usedKeys, state, guard } = this;
+      const { usedKeys, state } = this;
+      const { guard } = this.part;
       if (guard !== null) guard.onKey(bytes, start, end);
       else if (state.transactions.hasLocks) this.checkLock(bytes, start, end);
       if (usedKeys.isTracking) usedKeys.add(state.placements, state.database, bytes, start, end);
@@ -419,14 +350,15 @@ export class CommandContext implements CollectionHost {
     // committed part of a cross-shard transaction (`ignoresLimits`) can't be retried. That part must repeat the result
     // it had when it was prepared. The shard wasn't sealed then and didn't own the key, so the part gets the error for
     // a key of another shard.
-    const isSealed = !this.ignoresLimits && this.state.isSealedKey(this.state.database, bytes, start, end);
+    const isSealed =
+      !this.part.ignoresLimits && this.state.isSealedKey(this.state.database, bytes, start, end);
     throw new WrongShardError(isSealed ? null : bytes.subarray(start, end));
   }
 
   /** @throws LockConflict */
   checkLock(bytes: Uint8Array, start: number, end: number): void {
     const { state } = this;
-    if (state.transactions.locks.blocksKey(lockOf(state.hash(bytes, start, end)), !this.isWrite))
+    if (state.transactions.locks.blocksKey(lockOf(state.hash(bytes, start, end)), !this.request.isWrite))
       throw LOCK_CONFLICT;
   }
 
@@ -436,10 +368,10 @@ export class CommandContext implements CollectionHost {
    * @throws WrongShardError, LockConflict
    */
   checkWholeShard(): void {
-    if (!this.ignoresLimits && (this.state.slotMigration.isSealed || !this.state.ownsAnySlot))
+    if (!this.part.ignoresLimits && (this.state.slotMigration.isSealed || !this.state.ownsAnySlot))
       throw new WrongShardError();
-    if (this.guard !== null) this.guard.onWholeShard();
-    else if (this.state.transactions.locks.blocksWholeShard(!this.isWrite)) throw LOCK_CONFLICT;
+    if (this.part.guard !== null) this.part.guard.onWholeShard();
+    else if (this.state.transactions.locks.blocksWholeShard(!this.request.isWrite)) throw LOCK_CONFLICT;
   }
 
   /** Whether the arguments are small enough for the command to run without pausing. */
@@ -458,7 +390,7 @@ export class CommandContext implements CollectionHost {
     visit: (c: CommandContext, keyAt: number) => boolean | void,
     finish: (c: CommandContext) => void,
   ): RemainingWork {
-    this.count = 0;
+    this.command.count = 0;
     if (!this.isShort) return this.forEachKeyPausing(step, visit, finish);
     for (let at = 1; at < this.args.count; at += step) if (visit(this, at) === false) return;
     finish(this);
@@ -501,7 +433,7 @@ export class CommandContext implements CollectionHost {
     if (to - from <= LONG_VALUE_BYTES) return putBytes(out, valueBytes, valueStart + from, valueStart + to);
     out.u8(Tag.bytes);
     out.u32(to - from);
-    const append = this.hasOneKey && out.length < LONG_VALUE_BYTES ? appendOnlyValue : appendInPieces;
+    const append = this.request.hasOneKey && out.length < LONG_VALUE_BYTES ? appendOnlyValue : appendInPieces;
     return append(work, out, valueBytes.subarray(valueStart + from, valueStart + to));
   }
 
@@ -530,7 +462,7 @@ export class CommandContext implements CollectionHost {
       if (exists) this.deleteFound();
       return false;
     }
-    draft.setKey(this.keyBytes, this.keyStart, this.keyEnd);
+    draft.setKey(this.command.keyBytes, this.command.keyStart, this.command.keyEnd);
     draft.setValue(bytes, start, end);
     // A large scratch buffer is used only once, so the table can keep it.
     draft.isValueRetainable = bytes === this.largeScratch || isWorthBorrowing(bytes, start, end);
@@ -538,7 +470,7 @@ export class CommandContext implements CollectionHost {
     draft.expiryMs = exists && expiryMs === KEEP_EXPIRY ? found.expiryMs : Math.max(0, expiryMs);
     if (this.hasLimitsByLifetime) this.checkLease(draft, draft.expiryMs, exists);
     state.putDraft(null, event);
-    this.storedVersion = state.lastVersion;
+    this.request.storedVersion = state.lastVersion;
     return true;
   }
 
@@ -644,9 +576,9 @@ export class CommandContext implements CollectionHost {
    * @throws BudgetExceededError
    */
   onBuilt({ charge }: Collection): void {
-    this.builtBytes = charge;
+    this.command.builtBytes = charge;
     const excessBytes = charge - BUILT_MEMORY_SHARE * this.work.memoryBytesMax;
-    if (excessBytes > 0 && !this.hasMemoryFor(excessBytes) && this.streams?.canKeep(charge) !== true)
+    if (excessBytes > 0 && !this.hasMemoryFor(excessBytes) && this.request.streams?.canKeep(charge) !== true)
       throw new BudgetExceededError('memory');
   }
 
@@ -660,7 +592,7 @@ export class CommandContext implements CollectionHost {
     const { state } = this;
     const { draft } = state;
     const exists = this.lookUpAgain(collection);
-    state.isDraining ||= this.needsNoMemory;
+    state.isDraining ||= this.command.needsNoMemory;
     this.lookedUp = null;
     if (collection.isEmpty) {
       if (exists) state.removeFound(EventKind.deleted, event);
@@ -672,7 +604,7 @@ export class CommandContext implements CollectionHost {
       draft.expiryMs = collection.expiryMs;
       this.checkMemoryOfTrees(draft, exists);
       state.putDraft(null, event, isWatched || !exists);
-      this.storedVersion = state.lastVersion;
+      this.request.storedVersion = state.lastVersion;
     }
     state.reportFields();
     collection.onSaved();
@@ -748,13 +680,13 @@ export class CommandContext implements CollectionHost {
     if (this.local === null) this.state.discardFields();
     this.lookedUp = null;
     this.isEditing = false;
-    this.builtBytes = 0;
+    this.command.builtBytes = 0;
   }
 
   /** Call after a pause, during which other code may have used the shard's hash table or moved any table's memory. */
   forgetLookup(): void {
     this.lookedUp = null;
-    this.inner?.forgetLookup();
+    this.part.scratch?.context.forgetLookup();
   }
 
   /**
@@ -767,7 +699,7 @@ export class CommandContext implements CollectionHost {
     const { args } = this;
     const { keyAt } = collection;
     this.lookedUp = collection;
-    const isLive = this.state.find(args.bytes, args.start(keyAt), args.end(keyAt), this.nowMs);
+    const isLive = this.state.find(args.bytes, args.start(keyAt), args.end(keyAt), this.request.nowMs);
     // A hash that is edited in place looks expired once the command has removed its last live field.
     if (collection.type.code !== EXPIRING_HASH_TYPE) collection.exists = isLive;
     return collection.exists;
@@ -832,7 +764,7 @@ export class CommandContext implements CollectionHost {
    */
   setIgnoresLimits(ignoresLimits: boolean): void {
     const { rules } = this.state;
-    this.ignoresLimits = ignoresLimits;
+    this.part.ignoresLimits = ignoresLimits;
     // All shards without prefix rules share one `rules` object, so that object must not be modified.
     if (rules.list.length > 0) rules.areLimitsSuspended = ignoresLimits;
   }
@@ -846,17 +778,17 @@ export class CommandContext implements CollectionHost {
   /** The size limit of a request's result, or of a result that a script receives. With `streams`, it may be exceeded. */
   get replyBytesMax(): number {
     const { limits } = this.state;
-    if (!this.isSliced || this.script !== null) return limits.replyBytesMax;
-    const { state, ignoresLimits } = this.outer ?? this;
+    if (!this.request.isSliced || this.request.script !== null) return limits.replyBytesMax;
+    const { state, part } = this.outer ?? this;
     // The shard's budget may have shrunk since a committed part was prepared.
-    if (ignoresLimits) return Infinity;
+    if (part.ignoresLimits) return Infinity;
     return slicedReplyBytesMaxOf(state.budget.bytesMax, limits.replyBytesMax, limits.slicedReplyBytesMax);
   }
 
   /** The limit on the elements of the running command's result. */
   get replyElementsMax(): number {
-    if (this.streams !== null) return Infinity;
-    const isSliced = this.isSliced && this.script === null;
+    if (this.request.streams !== null) return Infinity;
+    const isSliced = this.request.isSliced && this.request.script === null;
     return isSliced ? this.state.limits.slicedReplyBytesMax / ELEMENT_BYTES_MIN : REPLY_ELEMENTS_MAX;
   }
 
@@ -870,7 +802,7 @@ export class CommandContext implements CollectionHost {
    * before it changes anything. The leader could only estimate that growth, so a small excess is allowed.
    */
   hasMemoryFor(count: number): boolean {
-    return this.ignoresLimits || this.state.charge + count <= chargeLimit(this.state.budget);
+    return this.part.ignoresLimits || this.state.charge + count <= chargeLimit(this.state.budget);
   }
 
   /** Like `hasMemoryFor`, for a value that replaces the one that was just looked up. The leader evicts only for the difference. */
@@ -888,7 +820,9 @@ export class CommandContext implements CollectionHost {
    * checks most writes itself, but can't know what a script stores, or whether it drains a queue.
    */
   isAboveCeiling(count: number): boolean {
-    const { ceilingBytes, ignoresLimits, state } = this;
+    const { state } = this;
+    const { ceilingBytes } = this.entry;
+    const { ignoresLimits } = this.part;
     return ceilingBytes !== Infinity && !ignoresLimits && state.charge + count > ceilingBytes;
   }
 
@@ -903,7 +837,8 @@ export class CommandContext implements CollectionHost {
       const isCounted = replaces && countsAsResult(lifetimeOf(found));
       this.checkResults(item, chargeOfItem(item) - (isCounted ? chargeOfItem(found) : 0), isCounted ? 0 : 1);
     }
-    if (this.leaseLimit === null || item.type !== STRING_TYPE || !this.countsAsLease(item, expiryMs)) return;
+    if (this.entry.leaseLimit === null || item.type !== STRING_TYPE || !this.countsAsLease(item, expiryMs))
+      return;
     const oldBytes = movedBytes + (replaces && isLease(lifetimeOf(found)) ? chargeOfItem(found) : 0);
     if (chargeOfItem(item) > oldBytes)
       this.checkLeases(chargeOfItem(item) - oldBytes, oldBytes === 0 ? 1 : 0);
@@ -912,7 +847,7 @@ export class CommandContext implements CollectionHost {
   /** How much of the limit on leases the item that was just found takes. */
   get foundLeaseBytes(): number {
     const { found, lookupWasCold } = this.state;
-    if (this.leaseLimit === null || lookupWasCold || !isLease(lifetimeOf(found))) return 0;
+    if (this.entry.leaseLimit === null || lookupWasCold || !isLease(lifetimeOf(found))) return 0;
     return this.countsAsLease(found, found.expiryMs) ? chargeOfItem(found) : 0;
   }
 
@@ -922,13 +857,13 @@ export class CommandContext implements CollectionHost {
    */
   checkLeasePairs(first: number, end: number, expiryMs: ShardMs): void {
     if (this.hasLimitsByLifetime) this.checkResultPairs(first, end, expiryMs);
-    if (this.leaseLimit === null) return;
+    if (this.entry.leaseLimit === null) return;
     const { args, state } = this;
     let [bytes, items, leaseCount, renewalCount] = [0, 0, 0, 0];
     for (let at = first; at < end; at += 2) {
       const draft = this.draftOfPair(at);
       if (!this.countsAsLease(draft, expiryMs === NO_EXPIRY ? 0 : 1)) continue;
-      const exists = state.find(args.bytes, args.start(at), args.end(at), this.nowMs);
+      const exists = state.find(args.bytes, args.start(at), args.end(at), this.request.nowMs);
       const oldBytes = exists ? this.foundLeaseBytes : 0;
       bytes += Math.max(0, chargeOfItem(draft) - oldBytes);
       leaseCount++;
@@ -940,13 +875,14 @@ export class CommandContext implements CollectionHost {
   }
 
   private countsAsLease(item: StoredItem, expiryMs: ShardMs): boolean {
-    if (this.ignoresLimits || !isLeaseValue(item.valueBytes, item.valueStart, item.valueEnd)) return false;
+    if (this.part.ignoresLimits || !isLeaseValue(item.valueBytes, item.valueStart, item.valueEnd))
+      return false;
     const rule = this.state.rules.ruleOf(item);
     return (expiryMs !== 0 || (rule?.ttlMs ?? Infinity) !== Infinity) && !hasMemoryLimit(rule);
   }
 
   private checkLeases(moreBytes: number, moreItems: number): void {
-    const limit = this.leaseLimit as LeaseAmount;
+    const limit = this.entry.leaseLimit as LeaseAmount;
     const { bytes, items } = this.state.leases;
     if (bytes + moreBytes > limit.bytes || items + moreItems > limit.items) throw LEASES_FULL;
   }
@@ -965,12 +901,13 @@ export class CommandContext implements CollectionHost {
 
   /** Whether leases or results are limited at all. */
   get hasLimitsByLifetime(): boolean {
-    return this.leaseLimit !== null || this.state.rules.hasLimits;
+    return this.entry.leaseLimit !== null || this.state.rules.hasLimits;
   }
 
   private isLimitedAsResult(item: StoredItem, expiryMs: ShardMs): boolean {
     const { state } = this;
-    if (this.ignoresLimits || !state.keepsResults || !countsAsResult(lifetimeWithTtl(item))) return false;
+    if (this.part.ignoresLimits || !state.keepsResults || !countsAsResult(lifetimeWithTtl(item)))
+      return false;
     return expiryMs !== 0 || !state.rules.mayPersist(item);
   }
 
@@ -987,7 +924,7 @@ export class CommandContext implements CollectionHost {
   /** Before the large string that was found is edited in place. */
   private checkResultEdit(offset: number, part: Uint8Array, start: number, end: number): void {
     const { found, keepsResults } = this.state;
-    if (this.ignoresLimits || !keepsResults || found.expiryMs === 0) return;
+    if (this.part.ignoresLimits || !keepsResults || found.expiryMs === 0) return;
     const addedBytes = Math.max(0, offset + end - start - this.foundLength);
     const isResult = lifetimeOf(found) === 'result';
     const becomesResult = RESULT_MARK.every(
@@ -1002,7 +939,7 @@ export class CommandContext implements CollectionHost {
   }
 
   private checkResults(item: StoredItem, bytes: number, items: number, ratio = 1): void {
-    if (bytes > 0 && !this.state.hasRoomForResults(item, { bytes, items }, this.leaseLimit, ratio))
+    if (bytes > 0 && !this.state.hasRoomForResults(item, { bytes, items }, this.entry.leaseLimit, ratio))
       throw RESULTS_FULL;
   }
 
@@ -1048,19 +985,23 @@ export class CommandContext implements CollectionHost {
   }
 
   private get canStop(): boolean {
-    return this.state.canRollBack || (this.state.lastVersion === this.versionBefore && !this.isEditing);
+    return (
+      this.state.canRollBack || (this.state.lastVersion === this.request.versionBefore && !this.isEditing)
+    );
   }
 
   // Time and randomness.
 
   /** The wall clock as every replica sees it, in milliseconds since the epoch. */
   get wallMs(): WallMs {
-    return toWallMs(Math.max(this.nowMs, this.state.timestampMs), this.aheadOfWallMs);
+    return toWallMs(Math.max(this.request.nowMs, this.state.timestampMs), this.entry.aheadOfWallMs);
   }
 
   /** Converts a client's expiry, which is a wall-clock time or a TTL, to the shard's time. */
   expiryOf(timeMs: number, isAbsolute: boolean): ShardMs {
-    const expiryMs = isAbsolute ? toShardMs(timeMs, this.aheadOfWallMs) : this.state.timestampMs + timeMs;
+    const expiryMs = isAbsolute
+      ? toShardMs(timeMs, this.entry.aheadOfWallMs)
+      : this.state.timestampMs + timeMs;
     return Math.min(Math.max(0, expiryMs), Number.MAX_SAFE_INTEGER);
   }
 
@@ -1071,23 +1012,24 @@ export class CommandContext implements CollectionHost {
 
   /** The clock that the running request takes its ticks from. */
   get clock(): RequestClock {
-    const { ownClock, local, state } = this;
+    const { local, state } = this;
+    const { ownClock } = this.request;
     if (ownClock !== null || local === null) return ownClock ?? state.clock;
     local.readClock.followBack(this.wallMs);
     local.readClock.advanceTo(state.clock.lastUs);
     return local.readClock;
   }
 
-  /** Gives the next request of a cross-shard transaction its own seed. */
+  /** Gives the next write its own seed. In a cross-shard transaction, each of a part's requests gets one. */
   resetRandom(): void {
-    if (this.local === null) this.isSeeded = false;
+    if (this.local === null) this.request.isSeeded = false;
   }
 
   /** Random numbers for commands. A write gets the same ones on every replica. All reads share one generator. */
   get random(): Prng {
-    if (!this.isSeeded)
-      this.prng.reset(this.local?.readSalt ?? seedOf(this.clock.tick(this.wallMs), this.salt));
-    this.isSeeded = true;
+    if (!this.request.isSeeded)
+      this.prng.reset(this.local?.readSalt ?? seedOf(this.clock.tick(this.wallMs), this.request.salt));
+    this.request.isSeeded = true;
     return this.prng;
   }
 }

@@ -101,7 +101,8 @@ function naturalAt(args: Arguments, at: number): number {
 }
 
 function runReadRange(c: CommandContext): void {
-  const { args, state, out, nowMs } = c;
+  const { args, state, out } = c;
+  const { nowMs } = c.request;
   const [offset, length, index] = [naturalAt(args, 2), naturalAt(args, 3), naturalAt(args, 4)];
   const [version, keepsVersion] = [naturalAt(args, 5), naturalAt(args, 6) === 1];
   // Only the leader keeps versions, because a follower may have to pass any later range on to it.
@@ -118,7 +119,7 @@ function runReadRange(c: CommandContext): void {
   const item: StoredItem = kept ?? state.found;
   // A version's pieces must be the same at any time, so they include the hash fields that have expired.
   const piece = item.type === STRING_TYPE ? null : readPiece(item, index, hostForReading(c.work));
-  const bytes = piece === null ? c.foundValue : pieceToWall(piece.bytes, c.aheadOfWallMs);
+  const bytes = piece === null ? c.foundValue : pieceToWall(piece.bytes, c.entry.aheadOfWallMs);
   const { nextIndex = 0, size = -1 } = piece ?? {};
   const range = bytes.subarray(offset, offset + length);
   c.chargeBytes(size < 0 ? range.length : 8 * bytes.length);
@@ -183,7 +184,7 @@ export function encodeLoadPiece(
  * @throws BudgetExceededError
  */
 export function addElement(
-  { work, aheadOfWallMs }: CommandContext,
+  { work, entry }: CommandContext,
   collection: Collection,
   element: Element,
   earliestMs: ShardMs = 1,
@@ -193,7 +194,7 @@ export function addElement(
   work.allocate(
     bytesOfElement(element) * (isHash ? Math.max(1, element.length - 1) : collection.type.trees.length),
   );
-  return collection.addElement(isHash ? fieldToShard(element, aheadOfWallMs, earliestMs) : element);
+  return collection.addElement(isHash ? fieldToShard(element, entry.aheadOfWallMs, earliestMs) : element);
 }
 
 /**
@@ -225,7 +226,7 @@ function* runStagePiece(c: CommandContext): Pausable<void> {
   if (collection === null) return putInt(c.out, STAGING_LOST);
   const expiryMs = c.expiryOf(STAGING_TTL_MS, false);
   receiveCollection(c, { origin: Origin.copy, expiryMs, event: EventName.silent }, collection);
-  putInt(c.out, c.storedVersion);
+  putInt(c.out, c.request.storedVersion);
 }
 
 function* runLoadPiece(c: CommandContext): Pausable<void> {

@@ -131,13 +131,10 @@ function* runDump(c: CommandContext): Pausable<void> {
   out.putU32(start - 4, out.length - start);
 }
 
-function* chargedElements(
-  { work, aheadOfWallMs }: CommandContext,
-  collection: Collection,
-): Generator<Element, void> {
+function* chargedElements({ work, entry }: CommandContext, collection: Collection): Generator<Element, void> {
   for (const element of collection.elementsFrom(0)) {
     work.charge(stepsForElement(element) + stepsForBytes(bytesOfElement(element)));
-    yield collection.type.name === 'hash' ? fieldToWall(element, aheadOfWallMs) : element;
+    yield collection.type.name === 'hash' ? fieldToWall(element, entry.aheadOfWallMs) : element;
   }
 }
 
@@ -275,7 +272,7 @@ function* runRestore(c: CommandContext): Pausable<void> {
   if (!replaces && c.find(1)) return putError(out, KvError.keyExists);
   const timeMs = integerAt(args, 2);
   if (timeMs < 0) reject('ERR Invalid TTL value, must be >= 0');
-  if (timeMs > EXPIRY_MS_MAX) reject(invalidExpireText(c.name));
+  if (timeMs > EXPIRY_MS_MAX) reject(invalidExpireText(c.command.name));
   const value = yield* readPayload(c);
   const expiryMs = c.arrivingExpiryOf(timeMs, isAbsolute);
   const arrival = { origin: Origin.copy, expiryMs, event: EventName.restore };

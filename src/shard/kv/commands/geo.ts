@@ -90,7 +90,7 @@ function pointOfMember(c: CommandContext, zset: SortedSet, at: number): Point | 
 /** Call it before appending a number or a geohash. */
 function beginNumber(c: CommandContext): void {
   c.work.spend(PRINT_STEPS);
-  replyCount(c, ++c.replyElements);
+  replyCount(c, ++c.command.replyElements);
   checkReplyBytes(c);
 }
 
@@ -110,7 +110,7 @@ function putDistance(c: CommandContext, distance: number): void {
 // Single members.
 
 const ADD_OPTIONS = ['nx', 'xx', 'ch'] as const;
-/** Each option's bit in `c.options`. The higher bits hold the argument index of the first longitude. */
+/** Each option's bit in `c.command.options`. The higher bits hold the argument index of the first longitude. */
 const Add = { nx: 1, xx: 2, ch: 4 } as const;
 const ADD_BITS = 3;
 
@@ -122,12 +122,12 @@ function runGeoadd(c: CommandContext): RemainingWork {
     options |= Add[word];
   const count = (args.count - firstAt) / 3;
   if (count === 0 || !Number.isInteger(count) || (options & Add.nx && options & Add.xx)) reject(SYNTAX_ERROR);
-  c.options = (firstAt << ADD_BITS) | options;
+  c.command.options = (firstAt << ADD_BITS) | options;
   return c.repeat(count, 0, count, checkPoint, addPoints);
 }
 
 function checkPoint(c: CommandContext, _count: number, i: number): void {
-  pointAt(c, (c.options >>> ADD_BITS) + 3 * i);
+  pointAt(c, (c.command.options >>> ADD_BITS) + 3 * i);
 }
 
 function addPoints(c: CommandContext, count: number): RemainingWork {
@@ -135,18 +135,19 @@ function addPoints(c: CommandContext, count: number): RemainingWork {
 }
 
 function addPoint(c: CommandContext, zset: SortedSet, i: number): void {
-  const { args, options } = c;
+  const { args } = c;
+  const { options } = c.command;
   const at = (options >>> ADD_BITS) + 3 * i;
   const score = scoreOf(pointAt(c, at));
   const rank = findArgument(c, zset, at + 2);
   if (rank === ABSENT ? options & Add.xx : options & Add.nx || score === zset.score) return;
   zset.set(rank, score, args.bytes, args.start(at + 2), args.end(at + 2));
-  if (rank === ABSENT || options & Add.ch) c.count++;
+  if (rank === ABSENT || options & Add.ch) c.command.count++;
 }
 
 function finishAdd(c: CommandContext, zset: SortedSet): void {
   c.save(zset, EventName.zadd);
-  putInt(c.out, c.count);
+  putInt(c.out, c.command.count);
 }
 
 function putEachMember(c: CommandContext, put: typeof putPosition): RemainingWork {
@@ -253,8 +254,9 @@ class Search {
     }
     this.checkStore('GEOSEARCHSTORE');
     if (this.origin === null)
-      reject(`ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for ${c.name}`);
-    if (this.shape === null) reject(`ERR exactly one of BYRADIUS and BYBOX can be specified for ${c.name}`);
+      reject(`ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for ${c.command.name}`);
+    if (this.shape === null)
+      reject(`ERR exactly one of BYRADIUS and BYBOX can be specified for ${c.command.name}`);
     yield* this.finish(EventName.geosearchstore);
   }
 

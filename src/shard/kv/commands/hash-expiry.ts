@@ -63,7 +63,8 @@ function expiryAt(c: CommandContext | null, args: Arguments, at: number, form: T
   const timeMs = integerAt(args, at) * unitMsOf(form);
   if (timeMs < 0) reject('ERR invalid expire time, must be >= 0');
   if (c === null) return timeMs;
-  if (timeMs + (isAbsolute(form) ? 0 : c.wallMs) > FIELD_EXPIRY_MS_MAX) reject(invalidExpireText(c.name));
+  if (timeMs + (isAbsolute(form) ? 0 : c.wallMs) > FIELD_EXPIRY_MS_MAX)
+    reject(invalidExpireText(c.command.name));
   return c.expiryOf(timeMs, isAbsolute(form));
 }
 
@@ -235,7 +236,7 @@ function runHpersist(c: CommandContext): RemainingWork {
 function putTime(c: CommandContext, { hash, firstAt, form }: FieldCall, i: number): void {
   if (findArgument(c, hash, firstAt + i) === ABSENT) return putInt(c.out, Outcome.absent);
   if (hash.fieldExpiryMs === 0) return putInt(c.out, Outcome.persistent);
-  const timeMs = toWallMs(hash.fieldExpiryMs, c.aheadOfWallMs) - (isAbsolute(form) ? 0 : c.wallMs);
+  const timeMs = toWallMs(hash.fieldExpiryMs, c.entry.aheadOfWallMs) - (isAbsolute(form) ? 0 : c.wallMs);
   putInt(c.out, Math.ceil(Math.max(0, timeMs) / unitMsOf(form)));
 }
 

@@ -63,23 +63,27 @@ function runHmget(c: CommandContext): RemainingWork {
   return c.repeat(hash, 2, c.args.count, putNextValue, finishHmget);
 }
 
-/** Returns false if the result is long, and can be streamed. `c.count` counts the fields that it has so far. */
+/** Returns false if the result is long, and can be streamed. `c.command.count` counts the fields that it has so far. */
 function putNextValue(c: CommandContext, hash: Hash, fieldAt: number): boolean {
-  if (c.streams !== null && c.out.length - c.resultAt > c.streams.wholeBytesMax && !hash.isPacked)
+  if (
+    c.request.streams !== null &&
+    c.out.length - c.command.resultAt > c.request.streams.wholeBytesMax &&
+    !hash.isPacked
+  )
     return false;
   putValueOrNil(c, hash, fieldAt);
-  c.count++;
+  c.command.count++;
   return true;
 }
 
 function finishHmget(c: CommandContext, hash: Hash): RemainingWork {
-  if (c.count < c.args.count - 2) return streamValues(c, hash, 2 + c.count);
+  if (c.command.count < c.args.count - 2) return streamValues(c, hash, 2 + c.command.count);
 }
 
 /** A stream has neither the arguments nor the shard's hash function, so it reads the fields by their ranks. */
 function* streamValues(c: CommandContext, hash: Hash, firstAt: number): Pausable<void> {
   const ranks = new Int32Array(c.args.count - firstAt);
-  c.streams?.countBuffer(ranks.byteLength);
+  c.request.streams?.countBuffer(ranks.byteLength);
   for (let i = 0; i < ranks.length; i++) {
     ranks[i] = findArgument(c, hash, firstAt + i);
     if (c.shouldPause()) yield;
@@ -127,18 +131,18 @@ function setPair(c: CommandContext, hash: Hash, pair: number): void {
   const { args } = c;
   const at = 2 * pair;
   const rank = findArgument(c, hash, at);
-  if (rank === ABSENT) c.count++;
+  if (rank === ABSENT) c.command.count++;
   setField(c, hash, rank, at, args.bytes, args.start(at + 1), args.end(at + 1));
 }
 
 function finishSet(c: CommandContext, hash: Hash): void {
   c.save(hash, EventName.hset);
-  if (c.name === 'hmset') putOk(c.out);
-  else putInt(c.out, c.count);
+  if (c.command.name === 'hmset') putOk(c.out);
+  else putInt(c.out, c.command.count);
 }
 
 function runHset(c: CommandContext): RemainingWork {
-  if (c.args.count % 2 !== 0) reject(wrongArityText(c.name));
+  if (c.args.count % 2 !== 0) reject(wrongArityText(c.command.name));
   return c.repeat(c.open(1, HASH), 1, c.args.count >>> 1, setPair, finishSet);
 }
 
@@ -146,7 +150,7 @@ function runHsetnx(c: CommandContext): void {
   const hash = c.open(1, HASH);
   const { args } = c;
   if (findArgument(c, hash, 2) === ABSENT) {
-    c.count++;
+    c.command.count++;
     setField(c, hash, ABSENT, 2, args.bytes, args.start(3), args.end(3));
   }
   finishSet(c, hash);
@@ -157,12 +161,12 @@ function deleteField(c: CommandContext, hash: Hash, at: number): void {
   if (rank === ABSENT) return;
   c.state.noteField(c.args, at);
   hash.removeAt(rank);
-  c.count++;
+  c.command.count++;
 }
 
 function finishDelete(c: CommandContext, hash: Hash): void {
   c.save(hash, EventName.hdel);
-  putInt(c.out, c.count);
+  putInt(c.out, c.command.count);
 }
 
 const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);

@@ -1,6 +1,6 @@
 /**
  * Commands on HyperLogLogs (types/hyperloglog.ts). Each works on a dense copy in the context's scratch buffer, and
- * stores it at the end. `c.options` is `IS_DENSE` if the result must be stored in that form.
+ * stores it at the end. `c.command.options` is `IS_DENSE` if the result must be stored in that form.
  */
 import { KeyUse } from '../acl/index.js';
 import {
@@ -66,21 +66,21 @@ function stepsForDecoding(value: Uint8Array): number {
 
 function load(c: CommandContext, value: Uint8Array): Uint8Array {
   const dense = c.scratch(DENSE_BYTES);
-  c.options = isSparse(value) ? 0 : IS_DENSE;
+  c.command.options = isSparse(value) ? 0 : IS_DENSE;
   c.work.charge(COPY_STEPS + (isSparse(value) ? stepsForDecoding(value) : 0));
   return loadInto(dense, value) ? dense : reject(CORRUPT);
 }
 
 function mergeKey(c: CommandContext, dense: Uint8Array, keyAt: number): void {
   const value = valueAt(c, keyAt);
-  if (!isSparse(value)) c.options = IS_DENSE;
+  if (!isSparse(value)) c.command.options = IS_DENSE;
   c.work.charge(stepsForDecoding(value));
   if (!mergeInto(dense, value)) reject(CORRUPT);
 }
 
 function save(c: CommandContext, keyAt: number, dense: Uint8Array, event: EventName): void {
-  if (c.options !== IS_DENSE) c.work.charge(PASS_STEPS);
-  const sparse = c.options === IS_DENSE ? null : toSparse(dense);
+  if (c.command.options !== IS_DENSE) c.work.charge(PASS_STEPS);
+  const sparse = c.command.options === IS_DENSE ? null : toSparse(dense);
   const length = sparse?.length ?? DENSE_BYTES;
   if (length > c.valueBytesMax) rejectOverLimit(valueTooLongText(c.valueBytesMax));
   const exists = c.find(keyAt, false);
@@ -95,16 +95,16 @@ function save(c: CommandContext, keyAt: number, dense: Uint8Array, event: EventN
   c.store(exists, KEEP_EXPIRY, sparse ?? dense, 0, length, event);
 }
 
-/** `c.count` becomes the reply: 1 if the key is new or a register has changed. */
+/** `c.command.count` becomes the reply: 1 if the key is new or a register has changed. */
 function runPfadd(c: CommandContext): RemainingWork {
   const { args } = c;
   const value = valueAt(c, 1);
   const dense = load(c, value);
-  c.count = value === EMPTY_HYPERLOGLOG ? 1 : 0;
+  c.command.count = value === EMPTY_HYPERLOGLOG ? 1 : 0;
   if (!c.isShort) return addMany(c, dense);
   for (let at = 2; at < args.count; at++) {
     if (beginElement(c, sharedHash, at).update(args.bytes, args.start(at), args.end(at)).addTo(dense))
-      c.count = 1;
+      c.command.count = 1;
   }
   finishAdd(c, dense);
 }
@@ -121,7 +121,7 @@ function* addMany(c: CommandContext, dense: Uint8Array): Pausable<void> {
   for (let at = 2; at < args.count; at++) {
     beginElement(c, hash, at);
     yield* forEachPiece(c.work, args.start(at), args.end(at), update);
-    if (hash.addTo(dense)) c.count = 1;
+    if (hash.addTo(dense)) c.command.count = 1;
     if (c.shouldPause()) yield;
   }
   finishAdd(c, dense);
@@ -129,8 +129,8 @@ function* addMany(c: CommandContext, dense: Uint8Array): Pausable<void> {
 
 function finishAdd(c: CommandContext, dense: Uint8Array): void {
   markStale(dense);
-  if (c.count > 0) save(c, 1, dense, EventName.pfadd);
-  putInt(c.out, c.count);
+  if (c.command.count > 0) save(c, 1, dense, EventName.pfadd);
+  putInt(c.out, c.command.count);
 }
 
 /** Declaring the dense size for every call would make a long pipeline evict keys needlessly. */
@@ -179,7 +179,7 @@ function runPfdebug(c: CommandContext): void {
     return forEachRun(value, runs, describeRun) ? putString(out, runs.join(' ')) : reject(CORRUPT);
   }
   const dense = load(c, value);
-  c.options = IS_DENSE;
+  c.command.options = IS_DENSE;
   if (wasSparse) save(c, 2, dense, EventName.silent);
   if (word === 'todense') return putInt(out, Number(wasSparse));
   putArray(out, REGISTER_COUNT);

@@ -114,9 +114,9 @@ export function* imageOfFound(
         : Form[change];
   // A transaction keeps the offset of its first round, even if the shard has corrected it since.
   const { wallOffset } = c.state;
-  const isEstimated = wallOffset.isEstimated || c.aheadOfWallMs > aheadOfWallMsOf(wallOffset);
+  const isEstimated = wallOffset.isEstimated || c.entry.aheadOfWallMs > aheadOfWallMsOf(wallOffset);
   w.u8(isEstimated ? form | ESTIMATED : form);
-  w.u64(exists ? expiryToWall(found.expiryMs, c.aheadOfWallMs) : 0);
+  w.u64(exists ? expiryToWall(found.expiryMs, c.entry.aheadOfWallMs) : 0);
   w.u64(
     Math.max(
       c.clock.lastUs,
@@ -130,11 +130,11 @@ export function* imageOfFound(
     else yield* copyInPieces(c.work, w.buffer, w.length, c.foundValue);
     return w.buffer;
   }
-  const { keyBytes, keyStart, keyEnd } = c;
+  const { keyBytes, keyStart, keyEnd } = c.command;
   for (let index = 0; ;) {
     const { bytes, nextIndex } = readPiece(found, index, c);
     c.chargeBytes(PIECE_COST_FACTOR * bytes.length);
-    putValue(w, pieceToWall(bytes, c.aheadOfWallMs));
+    putValue(w, pieceToWall(bytes, c.entry.aheadOfWallMs));
     // An image repeats the field names that a stream's entries share, so it can be many times larger than the stream.
     if (w.length - IMAGE_HEAD_BYTES > bytesMax) return w.length - IMAGE_HEAD_BYTES;
     if ((index = nextIndex) === 0) return w.view();
@@ -142,7 +142,7 @@ export function* imageOfFound(
     yield;
     // Look up the key again after the pause. The lookup doesn't count toward the request's work limit, because replicas
     // pause at different points and must all count the same work.
-    c.state.find(keyBytes, keyStart, keyEnd, c.nowMs);
+    c.state.find(keyBytes, keyStart, keyEnd, c.request.nowMs);
     c.state.loadFound();
   }
 }

@@ -41,16 +41,16 @@ import { LONG_VALUE_BYTES } from '../long-values.js';
 function deleteAndCount(c: CommandContext, keyAt: number): void {
   if (!c.find(keyAt)) return;
   c.deleteFound();
-  c.count++;
+  c.command.count++;
 }
 
 /** A key that is named twice counts twice. */
 function countIfFound(c: CommandContext, keyAt: number): void {
-  if (c.find(keyAt)) c.count++;
+  if (c.find(keyAt)) c.command.count++;
 }
 
 function putKeyCounts(c: CommandContext): void {
-  putInt(c.out, c.count);
+  putInt(c.out, c.command.count);
 }
 
 // Expiry. Changing an item's expiry gives it a new version.
@@ -89,14 +89,14 @@ function rewriteFound(c: CommandContext, expiryMs: number): void {
  * has expired by the leader's clock but not by the timestamp, this result is discarded, and the read is repeated once
  * the timestamp has caught up (see `ShardState.find`).
  */
-export function ttlMsOfFound({ state, nowMs }: CommandContext): number {
+export function ttlMsOfFound({ state, request }: CommandContext): number {
   const { expiryMs } = state.found;
-  return expiryMs === 0 ? NEVER : Math.max(0, expiryMs - Math.max(nowMs, state.timestampMs));
+  return expiryMs === 0 ? NEVER : Math.max(0, expiryMs - Math.max(request.nowMs, state.timestampMs));
 }
 
-function expiryMsOfFound({ state, aheadOfWallMs }: CommandContext): WallMs {
+function expiryMsOfFound({ state, entry }: CommandContext): WallMs {
   const { expiryMs } = state.found;
-  return expiryMs === 0 ? NEVER : expiryToWall(expiryMs, aheadOfWallMs);
+  return expiryMs === 0 ? NEVER : expiryToWall(expiryMs, entry.aheadOfWallMs);
 }
 
 /** Appends a key's TTL or expiry time in units of `unitMs`. Seconds are rounded, as in Redis. */
@@ -125,7 +125,7 @@ function runExpire(c: CommandContext, unitMs: number, isAbsolute: boolean): void
   const timeMs = Number(time) * unitMs;
   // Redis keeps times as 64-bit integers of milliseconds.
   if (timeMs > EXPIRY_MS_MAX || (time < 0 && BigInt(time) * BigInt(unitMs) < INT64_MIN))
-    reject(invalidExpireText(c.name));
+    reject(invalidExpireText(c.command.name));
   const expiryMs = c.expiryOf(timeMs, isAbsolute);
 
   if (!c.find(1)) return putInt(c.out, 0);
@@ -182,7 +182,7 @@ function copyFound(
   isMove: boolean,
 ): boolean | null {
   const { args, state } = c;
-  if (c.script !== null && c.outer !== null && database !== state.database)
+  if (c.request.script !== null && c.outer !== null && database !== state.database)
     rejectOverLimit(SCRIPT_ACROSS_SHARDS);
   const targetSlot = state.placements.slotOf(database, args.bytes, args.start(targetAt), args.end(targetAt));
   if (!state.ownsSlot(targetSlot)) {
@@ -345,7 +345,7 @@ function putFrequency({ state, local, out }: CommandContext): void {
 }
 
 /** Idle times differ between replicas too, so a request that may write knows only those that came with its script. */
-function putIdleTime({ state, local, script, out, nowMs }: CommandContext): void {
+function putIdleTime({ state, local, out, request }: CommandContext): void {
   if (local?.state.deferAtFollower() === true) {
     // The leader gets this node's reads before it gets the command.
     local.state.followerReads.flush();
@@ -353,8 +353,8 @@ function putIdleTime({ state, local, script, out, nowMs }: CommandContext): void
   }
   const seconds =
     local === null
-      ? script?.facts?.idleSecondsOf(state.found)
-      : local.state.idleTimes.secondsOf(state.lookupHash, nowMs, local.state.databases.itemCount);
+      ? request.script?.facts?.idleSecondsOf(state.found)
+      : local.state.idleTimes.secondsOf(state.lookupHash, request.nowMs, local.state.databases.itemCount);
   if (seconds === undefined) putError(out, KvError.idleTimeNotMeasured);
   else putInt(out, seconds);
 }

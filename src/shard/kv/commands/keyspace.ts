@@ -180,7 +180,7 @@ export function encodeRandomKey(w: ByteWriter, atHash: number): void {
 
 /**
  * Visits `countMax` keys (including expired ones) starting at `fromHash`, and then continues until the hash reaches the
- * next multiple of `bounds.hashStep`. Appends matching keys to `out`, and counts them in `c.count`. Returns the hash at
+ * next multiple of `bounds.hashStep`. Appends matching keys to `out`, and counts them in `c.command.count`. Returns the hash at
  * which the next page starts.
  */
 function* scanPage(
@@ -200,7 +200,7 @@ function* scanPage(
   const isInBounds = boundsCheckOf(c, bounds);
   const glob = pattern === null ? null : new Glob(pattern);
   // Any other page can be read again with fewer keys.
-  const streams = hashStep === END_OF_HASHES ? c.streams : null;
+  const streams = hashStep === END_OF_HASHES ? c.request.streams : null;
   const listTags = tagListingOf(type);
   const mark = out.length;
   let nextHash = END_OF_HASHES;
@@ -224,12 +224,12 @@ function* scanPage(
     const matches = glob === null || glob.matches(found.keyBytes, found.keyStart, found.keyEnd);
     const isWanted =
       matches && (type === ANY_TYPE || listTags !== undefined || type === baseTypeOf(found.type));
-    if (!isWanted || state.isOrphaned(database, found) || !isInBounds() || !state.isLive(c.nowMs))
+    if (!isWanted || state.isOrphaned(database, found) || !isInBounds() || !state.isLive(c.request.nowMs))
       return true;
-    if (listTags !== undefined) c.count += listTags(found, c.nowMs, out);
+    if (listTags !== undefined) c.command.count += listTags(found, c.request.nowMs, out);
     else {
       putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
-      c.count++;
+      c.command.count++;
     }
     return true;
   };
@@ -276,9 +276,10 @@ function putSortedPage(c: CommandContext, index: OrderedIndex, bounds: PageBound
     }
     const isStored = state.findStored(database, state.hash(key, 0, key.length), key, 0, key.length);
     work.spend(INDEXED_KEY_STEPS + stepsForLookup(key.length, isStored && found.isCold));
-    if (!isStored || state.isOrphaned(database, found) || !isInBounds() || !state.isLive(c.nowMs)) continue;
+    if (!isStored || state.isOrphaned(database, found) || !isInBounds() || !state.isLive(c.request.nowMs))
+      continue;
     putBytes(keys, key);
-    c.count++;
+    c.command.count++;
   }
   putPageHead(c, nextBound === null ? END_OF_HASHES : 0, bounds, 5);
   out.bytes(keys.view());
@@ -296,7 +297,7 @@ export function countAt(args: Arguments, at: number): number {
 }
 
 function putKeys(c: CommandContext, keys: ByteWriter): void {
-  putArray(c.out, c.count);
+  putArray(c.out, c.command.count);
   c.out.bytes(keys.buffer, 0, keys.length);
 }
 
@@ -309,7 +310,7 @@ function* runScanPage(c: CommandContext): Pausable<void> {
   const bounds = args.count >= 9 ? ownBoundsOf(c, fromHash) : null;
   const countMax = countAt(args, 2);
   const headAt = out.length;
-  c.count = 0;
+  c.command.count = 0;
   if (bounds?.range && bounds.range.sortedCount > 0 && fromHash === 0 && bounds.endHash === END_OF_HASHES) {
     const { range } = bounds;
     const index = c.state.rules.indexes.find((each) => each.covers(c.state.database, range));
@@ -325,7 +326,7 @@ function* runScanPage(c: CommandContext): Pausable<void> {
 }
 
 function putPageHead(
-  { out, state, count }: CommandContext,
+  { out, state, command }: CommandContext,
   nextHash: number,
   bounds: PageBounds | null,
   partCount = bounds === null ? 2 : 4,
@@ -336,7 +337,7 @@ function putPageHead(
     putInt(out, bounds.lastSlot);
     putInt(out, state.placements.digest);
   }
-  putArray(out, count);
+  putArray(out, command.count);
 }
 
 function ownBoundsOf({ args, state }: CommandContext, fromHash: number): PageBounds {
@@ -406,7 +407,7 @@ export function scanOptionsOf(args: Arguments): ScanOptions {
 function* runScan(c: CommandContext): Pausable<void> {
   const { cursor, count, pattern, type } = scanOptionsOf(c.args);
   const keys = new ByteWriter();
-  c.count = 0;
+  c.command.count = 0;
   const bounds = { ...WHOLE_SHARD, hashStep: CURSOR_HASH_STEP };
   const nextHash = yield* scanPage(c, cursorOfNumber(cursor).hash, count, pattern, keys, type, bounds);
   putArray(c.out, 2);
@@ -431,10 +432,10 @@ const checkScan: AccessCheck = (grant, args, budget) => {
 function* runKeys(c: CommandContext): Pausable<void> {
   const pattern = patternAt(c.args, 1);
   const keys = new ByteWriter();
-  c.count = 0;
+  c.command.count = 0;
   for (let hash = 0; hash !== END_OF_HASHES;) {
     hash = yield* scanPage(c, hash, SCAN_COUNT_MAX, pattern, keys);
-    if (c.count > c.replyElementsMax || keys.length > c.replyBytesMax) throw REPLY_TOO_LARGE;
+    if (c.command.count > c.replyElementsMax || keys.length > c.replyBytesMax) throw REPLY_TOO_LARGE;
     if (c.shouldPause()) yield;
   }
   putKeys(c, keys);
@@ -461,7 +462,7 @@ function* putKeyAfter(c: CommandContext, atHash: number): Pausable<void> {
       nextHash = found.hash;
       return false;
     }
-    if (state.isOrphaned(database, found) || !state.isLive(c.nowMs)) return true;
+    if (state.isOrphaned(database, found) || !state.isLive(c.request.nowMs)) return true;
     putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
     return false;
   };
@@ -518,7 +519,7 @@ function runSwapdb(c: CommandContext): void {
   c.checkWholeShard();
   state.swap(first, second);
   // A second run must not fail, and a slot migration may have brought more markers since the first one.
-  if (c.ignoresLimits) c.work.shortenSlice(state.watches.swapSteps);
+  if (c.part.ignoresLimits) c.work.shortenSlice(state.watches.swapSteps);
   else c.work.spend(state.watches.swapSteps);
   putOk(out);
 }

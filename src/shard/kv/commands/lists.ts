@@ -99,7 +99,7 @@ function* popMany(c: CommandContext, list: List, isLeft: boolean, countMax: numb
 
 function runPop(c: CommandContext, isLeft: boolean): RemainingWork {
   const { args, out } = c;
-  if (args.count > 3) reject(wrongArityText(c.name));
+  if (args.count > 3) reject(wrongArityText(c.command.name));
   const count = args.count === 3 ? integerFrom(args, 2, 0, MUST_BE_POSITIVE) : null;
   if (!c.find(1)) return count === null ? putNil(out) : putNullArray(out);
   const list = c.openFound(1, LIST);
@@ -300,7 +300,7 @@ function* runLpos(c: CommandContext): Pausable<void> {
   const list = c.open(1, LIST);
   const begunAt = count === null ? 0 : beginCounted(c);
   const matches = yield* forEachMatch(c, list, 2, search, (index) => {
-    replyCount(c, ++c.replyElements);
+    replyCount(c, ++c.command.replyElements);
     checkReplyBytes(c);
     putInt(out, index);
     c.work.spend(2);

@@ -22,13 +22,14 @@ function findValue(c: CommandContext, keyAt: number, isSampled: boolean): boolea
 }
 
 function fitsResult(c: CommandContext): boolean {
-  const bytes = c.out.length - c.resultAt - ARRAY_HEAD_BYTES + c.foundLength;
+  const bytes = c.out.length - c.command.resultAt - ARRAY_HEAD_BYTES + c.foundLength;
   return (
-    bytes <= c.replyBytesMax && (c.streams === null || c.out.length + c.foundLength <= c.streams.wholeEnd)
+    bytes <= c.replyBytesMax &&
+    (c.request.streams === null || c.out.length + c.foundLength <= c.request.streams.wholeEnd)
   );
 }
 
-/** Returns false at a value that is long or doesn't fit. `c.count` counts the keys whose values are in the result. */
+/** Returns false at a value that is long or doesn't fit. `c.command.count` counts the keys whose values are in the result. */
 function putNextValue(c: CommandContext, _: null, keyAt: number): boolean {
   if (!findValue(c, keyAt, true)) putNil(c.out);
   else {
@@ -36,30 +37,31 @@ function putNextValue(c: CommandContext, _: null, keyAt: number): boolean {
     c.putFoundRange();
     c.work.shortenSlice(stepsForBytes(c.foundLength));
   }
-  c.count++;
+  c.command.count++;
   return true;
 }
 
 function finish(c: CommandContext): RemainingWork {
-  if (c.count < c.args.count - 1) return putRest(c);
+  if (c.command.count < c.args.count - 1) return putRest(c);
 }
 
 /** Continues at the value where `putNextValue` has stopped. */
 function* putRest(c: CommandContext): Pausable<void> {
   const keyCount = c.args.count - 1;
-  while (c.count < keyCount) {
+  while (c.command.count < keyCount) {
     // The command may have paused since it found the value.
-    findValue(c, 1 + c.count, false);
+    findValue(c, 1 + c.command.count, false);
     if (!fitsResult(c)) {
-      if (c.streams === null) throw REPLY_TOO_LARGE;
-      if (yield* streamValues(c, c.streams)) return;
-      c.streams = null;
+      if (c.request.streams === null) throw REPLY_TOO_LARGE;
+      if (yield* streamValues(c, c.request.streams)) return;
+      c.request.streams = null;
       continue;
     }
     const rest = c.putFoundRange();
     if (rest !== undefined) yield* rest;
-    c.count++;
-    while (c.count < keyCount && putNextValue(c, null, 1 + c.count)) if (c.shouldPause()) yield;
+    c.command.count++;
+    while (c.command.count < keyCount && putNextValue(c, null, 1 + c.command.count))
+      if (c.shouldPause()) yield;
   }
 }
 
@@ -70,7 +72,7 @@ function* putRest(c: CommandContext): Pausable<void> {
 function peekLength(c: CommandContext, keyAt: number): number {
   const { args, state } = c;
   const [start, end] = [args.start(keyAt), args.end(keyAt)];
-  const exists = state.find(args.bytes, start, end, c.nowMs);
+  const exists = state.find(args.bytes, start, end, c.request.nowMs);
   state.work.shortenSlice(stepsForLookup(end - start, state.lookupWasCold));
   return exists && state.found.type === STRING_TYPE ? c.foundLength : 0;
 }
@@ -78,9 +80,9 @@ function peekLength(c: CommandContext, keyAt: number): number {
 /** Returns false if the node has no memory for the copy. */
 function* streamValues(c: CommandContext, streams: ResultStreamer): Pausable<boolean> {
   const keyCount = c.args.count - 1;
-  const written = new ByteReader(c.out.buffer, c.resultAt + ARRAY_HEAD_BYTES, c.out.length);
-  let totalBytes = written.remaining + c.count * chargeOfRecord(0, false);
-  for (let i = c.count; i < keyCount; i++) {
+  const written = new ByteReader(c.out.buffer, c.command.resultAt + ARRAY_HEAD_BYTES, c.out.length);
+  let totalBytes = written.remaining + c.command.count * chargeOfRecord(0, false);
+  for (let i = c.command.count; i < keyCount; i++) {
     totalBytes += chargeOfRecord(peekLength(c, 1 + i), false);
     if (!streams.canKeep(totalBytes)) return false;
     if (c.shouldPause()) yield;
@@ -88,17 +90,17 @@ function* streamValues(c: CommandContext, streams: ResultStreamer): Pausable<boo
   const values = c.create(LIST);
   const isFound = new Uint8Array(keyCount);
   for (let i = 0; i < keyCount; i++) {
-    const isWritten = i < c.count;
-    isFound[i] = (isWritten ? written.u8() === Tag.bytes : findValue(c, 1 + i, i > c.count)) ? 1 : 0;
+    const isWritten = i < c.command.count;
+    isFound[i] = (isWritten ? written.u8() === Tag.bytes : findValue(c, 1 + i, i > c.command.count)) ? 1 : 0;
     const value = isFound[i] === 0 ? EMPTY_BYTES : isWritten ? written.view(written.u32()) : c.foundValue;
     c.work.ensure(stepsForBytes(value.length));
     values.insert(i, value, 0, value.length);
-    c.builtBytes = values.charge;
+    c.command.builtBytes = values.charge;
     // Other reads may have taken the memory during a pause.
-    if (!streams.canKeep(c.builtBytes)) return false;
+    if (!streams.canKeep(c.command.builtBytes)) return false;
     if (c.shouldPause()) yield;
   }
-  c.out.length = c.resultAt + ARRAY_HEAD_BYTES;
+  c.out.length = c.command.resultAt + ARRAY_HEAD_BYTES;
   yield* (
     putOrStream(c, values, keyCount, (reply, list, i) => {
       const { bytes, start, end } = list.at(i);

@@ -224,13 +224,11 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
     reject(wrongArityText(command.name));
   const run = command.run as CommandDefinition['run'];
   c.closeCollections();
-  c.name = command.name;
+  const { isNoTouch } = c.request;
+  const touchesKeys = isNoTouch ? command.name === 'touch' : command.touchesKeys;
+  c.command.begin(command.name, command.needsNoMemory, touchesKeys, c.out.length);
   c.args = args;
-  c.count = c.replyElements = c.missedAt = 0;
-  c.touchesKeys = c.isNoTouch ? command.name === 'touch' : command.touchesKeys;
-  if (c.isNoTouch && !c.touchesKeys) state.countReads(false);
-  c.needsNoMemory = command.needsNoMemory;
-  c.resultAt = c.out.length;
+  if (isNoTouch && !touchesKeys) state.countReads(false);
   state.work.spend(ARGUMENT_STEPS * args.count);
   // Looking up a key also checks it, for example that this shard owns it. That is enough for a command with one key.
   // With several keys, all must be checked up front, before the first write.
@@ -317,7 +315,7 @@ export function runNested(
 
 /** Selects the database for a nested command. */
 export function beginNested(c: CommandContext, database: number, isWrite: boolean): void {
-  c.isWrite = isWrite;
+  c.request.isWrite = isWrite;
   c.state.isDraining = false;
   c.state.select(database, !isWrite);
   c.state.countReads(!isWrite);
@@ -340,7 +338,7 @@ function* finishNested(
 function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: number): void {
   if (error instanceof WrongShardError && error.key !== null) {
     const { key } = error;
-    if (c.script !== null) {
+    if (c.request.script !== null) {
       c.usedKeys.add(c.state.placements, c.state.database, key, 0, key.length);
       throw new KeysApartError(otherShardText(c, key), c.usedKeys.scriptLink());
     }
@@ -357,10 +355,10 @@ function putRejection(c: CommandContext, error: unknown, out: ByteWriter, mark: 
 }
 
 /** The error for a script that uses a key in another shard. It starts with Redis' error text. */
-function otherShardText({ script, state }: CommandContext, key: Uint8Array): string {
+function otherShardText({ state, request }: CommandContext, key: Uint8Array): string {
   return (
     'ERR Script attempted to access a non local key in a cluster node: the key is in another shard than the keys of the script. ' +
-    (script?.placementHint() ?? new PlacementHint()).add(state.database, key).text()
+    (request.script?.placementHint() ?? new PlacementHint()).add(state.database, key).text()
   );
 }
 
@@ -382,12 +380,13 @@ const SIZE_ERRORS: readonly number[] = [KvError.tooLarge, KvError.valueTooLong, 
  * otherwise delete the data that this one failed to return or to store. In a cross-shard transaction, the `SHARD_ERRORS`
  * always fail the request, because the run at commit wouldn't get them.
  */
-function endNested({ state, guard, script }: CommandContext, out: ByteWriter, mark: number): void {
+function endNested({ state, part, request }: CommandContext, out: ByteWriter, mark: number): void {
   state.work.spend(stepsForBytes(out.length - mark));
   state.work.check();
   if (out.length === mark || out.buffer[mark] !== Tag.error) return;
   const error = out.buffer[mark + 1] as KvError;
-  if (guard !== null && SHARD_ERRORS.includes(error)) throw new Rejection(error);
-  if (!state.canRollBack || (MEMORY_ERRORS.includes(error) && script?.canCatchOutOfMemory === true)) return;
+  if (part.guard !== null && SHARD_ERRORS.includes(error)) throw new Rejection(error);
+  if (!state.canRollBack || (MEMORY_ERRORS.includes(error) && request.script?.canCatchOutOfMemory === true))
+    return;
   if (SIZE_ERRORS.includes(error) || SHARD_ERRORS.includes(error)) throw new Rejection(error);
 }

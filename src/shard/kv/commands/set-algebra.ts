@@ -150,7 +150,7 @@ function* runSortedSets(
   const { args } = c;
   const firstAt = output === 'store' ? 3 : 2;
   const count = integerAt(args, firstAt - 1);
-  if (count < 1) reject(`ERR at least 1 input key is needed for '${c.name}' command`);
+  if (count < 1) reject(`ERR at least 1 input key is needed for '${c.command.name}' command`);
   if (firstAt + count > args.count) reject(SYNTAX_ERROR);
   const sources = yield* openSources(c, firstAt, firstAt + count, SORTED_SET);
   const hasWeights = operation !== 'diff' && output !== 'count';

@@ -37,21 +37,21 @@ const BYTES_HEAD_BYTES = 5;
 
 function addMember(c: CommandContext, set: Hash, at: number): void {
   const { args } = c;
-  if (set.add(args.bytes, args.start(at), args.end(at))) c.count++;
+  if (set.add(args.bytes, args.start(at), args.end(at))) c.command.count++;
 }
 
 function removeMember(c: CommandContext, set: Hash, at: number): void {
   const rank = findArgument(c, set, at);
   if (rank === ABSENT) return;
   set.removeAt(rank);
-  c.count++;
+  c.command.count++;
 }
 
 /** SADD and SREM. */
 function changer(change: typeof addMember, event: EventName): CommandDefinition['run'] {
   const finish = (c: CommandContext, set: Hash): void => {
     c.save(set, event);
-    putInt(c.out, c.count);
+    putInt(c.out, c.command.count);
   };
   return (c) => c.repeat(c.open(1, SET), 2, c.args.count, change, finish);
 }

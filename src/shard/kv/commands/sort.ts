@@ -215,17 +215,17 @@ class Sort implements RecordView {
     if (this.keepsOrder && code === SET.code) {
       // A set has no order to keep or reverse. Redis sorts it if the result may be written.
       this.isAlpha = true;
-      this.keepsOrder = this.targetAt === 0 && c.script === null;
+      this.keepsOrder = this.targetAt === 0 && c.request.script === null;
       this.isDescending &&= !this.keepsOrder;
     }
     const patterns = code === null ? [] : [this.by, ...this.gets].filter((each) => typeof each !== 'string');
-    const isLikeScript = patterns.length > 0 && c.script === null;
+    const isLikeScript = patterns.length > 0 && c.request.script === null;
     if (isLikeScript) this.declareKeys();
     try {
       yield* this.addPrefixes(patterns);
       yield* this.putResult(this.keepsOrder ? null : yield* this.sortedOrder());
     } finally {
-      if (isLikeScript) c.usedKeys.endScript(true, c.state.links, c.nowMs);
+      if (isLikeScript) c.usedKeys.endScript(true, c.state.links, c.request.nowMs);
     }
   }
 
@@ -367,7 +367,7 @@ class Sort implements RecordView {
     } catch (error) {
       const isApart =
         error instanceof KeysApartError || (error instanceof WrongShardError && error.key !== null);
-      if (!isApart || c.script !== null) throw error;
+      if (!isApart || c.request.script !== null) throw error;
       const { args, usedKeys, state } = c;
       const hint = new PlacementHint();
       for (const at of this.declaredAt) hint.add(state.database, args.bytes, args.start(at), args.end(at));

@@ -66,7 +66,7 @@ const PRINT_STEPS = 60;
 
 function putScore(c: ReplyContext, score: number): void {
   c.work.spend(Number.isSafeInteger(score) ? 8 : PRINT_STEPS);
-  replyCount(c, ++c.replyElements);
+  replyCount(c, ++c.command.replyElements);
   putDouble(c.out, score);
 }
 
@@ -129,7 +129,7 @@ function putPairAt(c: ReplyContext, zset: SortedSet, index: number): void {
 // Adding and removing members.
 
 const ADD_OPTIONS = ['nx', 'xx', 'gt', 'lt', 'ch', 'incr'] as const;
-/** Each option's bit in `c.options`. The higher bits hold the argument index of the first score. */
+/** Each option's bit in `c.command.options`. The higher bits hold the argument index of the first score. */
 const Add = { nx: 1, xx: 2, gt: 4, lt: 8, ch: 16, incr: 32 } as const;
 const ADD_BITS = 6;
 const OPTION_BYTES_MAX = 4;
@@ -152,12 +152,12 @@ function runZadd(c: CommandContext, given: number): RemainingWork {
   if (conditions & (conditions - 1))
     reject('ERR GT, LT, and/or NX options at the same time are not compatible');
   if (options & Add.incr && pairs > 1) reject('ERR INCR option supports a single increment-element pair');
-  c.options = (firstAt << ADD_BITS) | options;
+  c.command.options = (firstAt << ADD_BITS) | options;
   return c.repeat(pairs, 0, pairs, checkScore, addPairs);
 }
 
 function scoreOfPair(c: CommandContext, pair: number): number {
-  return floatAt(c.args, (c.options >>> ADD_BITS) + 2 * pair, undefined, c);
+  return floatAt(c.args, (c.command.options >>> ADD_BITS) + 2 * pair, undefined, c);
 }
 
 function checkScore(c: CommandContext, _pairs: number, pair: number): void {
@@ -169,11 +169,12 @@ function addPairs(c: CommandContext, pairs: number): RemainingWork {
 }
 
 /**
- * Adds or updates one member. With INCR, it also writes the reply. Otherwise it updates `c.count`, which becomes the
+ * Adds or updates one member. With INCR, it also writes the reply. Otherwise it updates `c.command.count`, which becomes the
  * reply.
  */
 function addPair(c: CommandContext, zset: SortedSet, pair: number): void {
-  const { args, options, out } = c;
+  const { args, out } = c;
+  const { options } = c.command;
   const memberAt = (options >>> ADD_BITS) + 2 * pair + 1;
   const isIncrement = (options & Add.incr) !== 0;
   let score = scoreOfPair(c, pair);
@@ -187,13 +188,13 @@ function addPair(c: CommandContext, zset: SortedSet, pair: number): void {
   if (isIncrement) putScore(c, score);
   if (score === present) return;
   zset.set(rank, score, args.bytes, args.start(memberAt), args.end(memberAt));
-  if (rank === ABSENT || options & Add.ch) c.count++;
+  if (rank === ABSENT || options & Add.ch) c.command.count++;
 }
 
 function finishAdd(c: CommandContext, zset: SortedSet): void {
-  const isIncrement = (c.options & Add.incr) !== 0;
+  const isIncrement = (c.command.options & Add.incr) !== 0;
   c.save(zset, isIncrement ? EventName.zincr : EventName.zadd);
-  if (!isIncrement) putInt(c.out, c.count);
+  if (!isIncrement) putInt(c.out, c.command.count);
 }
 
 function removeMember(c: CommandContext, zset: SortedSet, at: number): void {
@@ -201,12 +202,12 @@ function removeMember(c: CommandContext, zset: SortedSet, at: number): void {
   const rank = findArgument(c, zset, at);
   if (rank === ABSENT) return;
   zset.remove(rank, args.bytes, args.start(at), args.end(at));
-  c.count++;
+  c.command.count++;
 }
 
 function finishRemove(c: CommandContext, zset: SortedSet): void {
   c.save(zset, EventName.zrem);
-  putInt(c.out, c.count);
+  putInt(c.out, c.command.count);
 }
 
 // Single members.
@@ -224,7 +225,7 @@ function runZmscore(c: CommandContext): RemainingWork {
 
 function runZrank(c: CommandContext, isReversed: boolean): void {
   const { args, out } = c;
-  if (args.count > 4) reject(wrongArityText(c.name));
+  if (args.count > 4) reject(wrongArityText(c.command.name));
   const hasScore = args.count === 4 && (isWord(args, 3, 'withscore') || reject(SYNTAX_ERROR));
   const zset = c.open(1, SORTED_SET);
   if (findArgument(c, zset, 2) === ABSENT) return hasScore ? putNullArray(out) : putNil(out);

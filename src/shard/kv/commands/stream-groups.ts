@@ -382,7 +382,7 @@ function* runXreadgroup(c: CommandContext): Pausable<void> {
     if (c.shouldPause()) yield;
   }
   if (served > 0) return setCount(c, begunAt, served);
-  out.length = c.resultAt;
+  out.length = c.command.resultAt;
   putNullArray(out);
 }
 

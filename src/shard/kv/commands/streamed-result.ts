@@ -39,10 +39,12 @@ export function putOrStream<C extends Collection>(
   first = 0,
   step: 1 | -1 = 1,
 ): Pausable<void> | undefined {
-  const { out, builtBytes } = c;
+  const { out } = c;
+  const { builtBytes } = c.command;
   // If the node can't keep a collection that was built for this read, it would drop it in the middle of the reply.
-  const canKeep = !collection.isPacked && (builtBytes === 0 || c.streams?.canKeep(builtBytes) === true);
-  const streams = canKeep ? c.streams : null;
+  const canKeep =
+    !collection.isPacked && (builtBytes === 0 || c.request.streams?.canKeep(builtBytes) === true);
+  const streams = canKeep ? c.request.streams : null;
   if (count > c.replyElementsMax) throw REPLY_TOO_LARGE;
   const headEnd = out.length;
   for (let position = 0; position < count; position++) {
@@ -60,7 +62,8 @@ export function putOrStream<C extends Collection>(
  */
 export function checkReplyBytes(c: ReplyContext, addedBytes = 0): void {
   const length = c.out.length + addedBytes;
-  if (length - c.resultAt > c.replyBytesMax && c.streams?.growTo(length) !== true) throw REPLY_TOO_LARGE;
+  if (length - c.command.resultAt > c.replyBytesMax && c.request.streams?.growTo(length) !== true)
+    throw REPLY_TOO_LARGE;
 }
 
 /** Returns a function that takes an element's position in the result, instead of its index. */
@@ -88,7 +91,7 @@ function* putRest<C extends Collection>(
       c.out.length = headEnd;
       c.work.shortenSlice(CLONE_STEPS);
       const host = hostForReading(work, c.timestampMs);
-      return streams.omit(new ClonedElements(collection, count, put, host), c.builtBytes);
+      return streams.omit(new ClonedElements(collection, count, put, host), c.command.builtBytes);
     }
     put(c, collection, position);
   }
@@ -103,9 +106,8 @@ class ClonedElements<C extends Collection> implements ElementRun, ReplyContext {
   readonly forest: Forest;
   out = NO_WRITER;
   readonly work = work;
-  readonly streams = null;
-  readonly resultAt = 0;
-  replyElements = 0;
+  readonly request = { streams: null };
+  readonly command = { resultAt: 0, replyElements: 0 };
   readonly replyElementsMax = Infinity;
   readonly replyBytesMax = Infinity;
   private readonly type: ValueType<C>;
@@ -126,7 +128,7 @@ class ClonedElements<C extends Collection> implements ElementRun, ReplyContext {
   read(first: number, endBytes: number, out: ByteWriter): number {
     work.reset(SLICE_STEPS_MAX);
     this.out = out;
-    this.replyElements = 0;
+    this.command.replyElements = 0;
     const collection = takeCollection(this.type, this.host, this.item);
     let position = first;
     while (position < this.count && (position === first || (out.length < endBytes && !work.shouldPause)))

@@ -387,7 +387,7 @@ function* runXread(c: CommandContext): Pausable<void> {
     if (c.shouldPause()) yield;
   }
   if (served > 0) return;
-  out.length = c.resultAt;
+  out.length = c.command.resultAt;
   putNullArray(out);
 }
 

@@ -109,7 +109,7 @@ function isOneOf(option: Option, list: readonly Option[]): boolean {
 
 export function expiryAt(c: CommandContext, at: number, unit: Option): ShardMs {
   const timeMs = integerAt(c.args, at) * (unit === 'ex' || unit === 'exat' ? 1000 : 1);
-  if (timeMs <= 0 || timeMs > EXPIRY_MS_MAX) reject(invalidExpireText(c.name));
+  if (timeMs <= 0 || timeMs > EXPIRY_MS_MAX) reject(invalidExpireText(c.command.name));
   return c.expiryOf(timeMs, unit === 'exat' || unit === 'pxat');
 }
 
@@ -219,7 +219,7 @@ function finishDelete(c: CommandContext, isMet: boolean | null): void {
 
 function runDelex(c: CommandContext): RemainingWork {
   if (c.args.count === 2) return deleteIf(c, 'xx', 0);
-  if (c.args.count !== 4) reject(wrongArityText(c.name));
+  if (c.args.count !== 4) reject(wrongArityText(c.command.name));
   return deleteIf(c, wordAt(c.args, 2, COMPARISONS) ?? reject(SYNTAX_ERROR), 3);
 }
 

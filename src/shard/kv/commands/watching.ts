@@ -27,13 +27,13 @@ function stampKindOfKey(c: CommandContext): number {
   return c.state.found.type === STREAM.code ? StampKind.stream : StampKind.version;
 }
 
-function putStamp({ state, out, nowMs }: CommandContext, kind: number, markerId: number): void {
+function putStamp({ state, out, request }: CommandContext, kind: number, markerId: number): void {
   out.u8(Tag.bytes);
   out.u32(STAMP_BYTES);
   putWatchStamp(out, {
     value: kind === StampKind.version ? watchedVersionOf(state.found, state.timestampMs) : markerId,
     kind,
-    watchedMs: Math.floor(Math.max(nowMs, state.timestampMs)),
+    watchedMs: Math.floor(Math.max(request.nowMs, state.timestampMs)),
     swapCount: state.watches.swapCounts[state.database] as number,
   });
 }
@@ -72,8 +72,9 @@ export function hasChangedSince(c: CommandContext, exists: boolean, stamp: Watch
   const watches = c.outerWatches ?? c.state.watches;
   if (stamp.watchedMs < watches.rewoundMs) return null;
   if (exists === (stamp.kind === StampKind.missing)) return true;
+  const { keyBytes, keyStart, keyEnd } = c.command;
   if (stamp.kind !== StampKind.version)
-    return watches.find(stamp.value, database, c.keyBytes, c.keyStart, c.keyEnd)?.isSet ?? null;
+    return watches.find(stamp.value, database, keyBytes, keyStart, keyEnd)?.isSet ?? null;
   return (
     stamp.value !== watchedVersionOf(found, timestampMs) || stamp.swapCount !== watches.swapCounts[database]
   );

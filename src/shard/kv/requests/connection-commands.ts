@@ -35,7 +35,7 @@ export function* runConnectionOp(c: CommandContext, state: ShardState, op: numbe
   }
   const replies = connections.fence(tag, op === Op.endSession);
   if (typeof replies === 'number') return putError(out, replies);
-  state.sessions.pops.onHeard(tag.session, c.index);
+  state.sessions.pops.onHeard(tag.session, c.entry.index);
   const w = new ByteWriter(64);
   w.u64(state.ownership.epoch);
   if (op === Op.endSession) {

@@ -258,21 +258,21 @@ export function runSetWorkLimits({ reader, out }: CommandContext, state: ShardSt
 export function runSetCeiling(context: CommandContext): void {
   const bytes = context.reader.u64();
   expectEnd(context.reader);
-  context.ceilingBytes = bytes;
+  context.entry.ceilingBytes = bytes;
   putOk(context.out);
 }
 
 export function runLimitLeases(context: CommandContext): void {
   const limit = { bytes: context.reader.u64(), items: context.reader.u64() };
   expectEnd(context.reader);
-  context.leaseLimit = limit;
+  context.entry.leaseLimit = limit;
   putOk(context.out);
 }
 
 export function runMark(context: CommandContext): void {
   expectEnd(context.reader);
-  context.isMarked = true;
-  putInt(context.out, context.index);
+  context.entry.isMarked = true;
+  putInt(context.out, context.entry.index);
 }
 
 /** The result is the current cluster version. Throws `UnknownVersionError`. */
@@ -296,7 +296,7 @@ export function runRecovered(context: CommandContext): void {
   const sessionClockMs = reader.u64();
   expectEnd(reader);
   state.beginNewHistory(Math.min(Number.MAX_SAFE_INTEGER - 1, sessionClockMs + SESSION_LIFETIME_MS));
-  putInt(context.out, context.index);
+  putInt(context.out, context.entry.index);
 }
 
 /** `version` is the highest version that the old cluster is known to have used. */

@@ -247,7 +247,7 @@ export function* recordPop(
   // A long result's buffer is never overwritten, so the record needs no copy of its elements.
   const longElements =
     undo === null ? out.buffer.subarray(out.length - elements.length, out.length) : undefined;
-  state.sessions.pops.add(session, sequence, undo ?? head, c.index, longElements);
+  state.sessions.pops.add(session, sequence, undo ?? head, c.entry.index, longElements);
 }
 
 /** @throws ShortBytesError */
@@ -367,7 +367,7 @@ export function* undoStored(
     session,
     sequence,
     copyBytes(head),
-    c.index,
+    c.entry.index,
     keepResult(elements, 0, elements.length),
   );
   return yield* undoUnacknowledged(c, state, session, sequence);
@@ -421,7 +421,7 @@ export function encodeAcknowledge(
   for (const sequence of sequences) w.u64(sequence);
 }
 
-export function runAcknowledge({ reader, out, index }: CommandContext, { sessions }: ShardState): void {
+export function runAcknowledge({ reader, out, entry }: CommandContext, { sessions }: ShardState): void {
   const session = reader.u64();
   const lowestPending = reader.u64();
   const sequences: number[] = [];
@@ -430,7 +430,7 @@ export function runAcknowledge({ reader, out, index }: CommandContext, { session
   if (known !== undefined && known.kind !== SessionKind.connection) sessions.release(known, lowestPending);
   let acknowledged = 0;
   for (const sequence of sequences) if (sessions.pops.remove(session, sequence) !== undefined) acknowledged++;
-  sessions.pops.onHeard(session, index);
+  sessions.pops.onHeard(session, entry.index);
   putInt(out, acknowledged);
 }
 

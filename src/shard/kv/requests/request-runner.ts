@@ -187,7 +187,9 @@ export class RequestRunner {
   /** The bytes that a paused request uses, including its result. 0 if no request is paused. */
   get memoryBytes(): number {
     if (this.rest === null) return 0;
-    const { builtBytes, local, script } = this.context;
+    const { local } = this.context;
+    const { builtBytes } = this.context.command;
+    const { script } = this.context.request;
     const resultBytes = this.out.length - this.mark + (local?.streams?.memoryBytes ?? 0);
     return (
       this.state.work.usedBytes + builtBytes + resultBytes + (script === null ? 0 : this.context.out.length)
@@ -197,7 +199,7 @@ export class RequestRunner {
   /** Drops a paused request without undoing it. Later requests run on `state`. */
   reset(state: ShardState): void {
     const { context } = this;
-    if (this.rest !== null) context.abandonPart();
+    if (this.rest !== null) context.abandonRequest();
     this.rest = this.growth = null;
     context.closeCollections();
     if (state !== this.state) this.parts = new PartRunner(context, state, this.scripts);
@@ -206,7 +208,7 @@ export class RequestRunner {
 
   /**
    * Begins the request `bytes[start, end)`, and appends its result to `out`. Returns false if it paused; the bytes and
-   * `out` must then stay as they are until `resume` returns true. The caller sets `context.nowMs` first.
+   * `out` must then stay as they are until `resume` returns true. The caller sets `context.request.nowMs` first.
    *
    * @param debt Tracks the shard's recent heavy work. A high debt lowers this request's budget, and this request may
    *   add to the debt. Null for a read outside the log.
@@ -251,7 +253,7 @@ export class RequestRunner {
     const { state } = this;
     state.work.beginSlice(this.sliceSteps);
     if (!this.growResults()) return false;
-    state.select(this.database, !this.context.isWrite);
+    state.select(this.database, !this.context.request.isWrite);
     state.isReading = this.isReading;
     state.hasCaller = this.hasCaller;
     this.context.forgetLookup();
@@ -285,21 +287,21 @@ export class RequestRunner {
     const { context, state, out } = this;
     const op = readOp(context.reader.reset(bytes, start, end));
     const database = databaseOf(bytes, start);
-    context.isWrite = isWriteOp(op);
-    if (context.isWrite && context.local !== null) throw malformed(`op ${op} is not a read`);
-    state.select(database, !context.isWrite);
+    context.request.isWrite = isWriteOp(op);
+    if (context.request.isWrite && context.local !== null) throw malformed(`op ${op} is not a read`);
+    state.select(database, !context.request.isWrite);
     if (hasTag(bytes, start)) {
       if (!this.admitTagged(bytes, start, end)) return;
-    } else if (context.isWrite && hasSession(bytes, start) && !this.admit(bytes, start, end)) return;
+    } else if (context.request.isWrite && hasSession(bytes, start) && !this.admit(bytes, start, end)) return;
     if (isSkipped) return putError(out, KvError.skipped);
     const routingEpoch = routingEpochOf(bytes, start);
     if (routingEpoch !== state.slotMigration.routingEpoch && routingEpoch !== 0) return this.rejectStale();
     if (this.tagged !== null && !this.mayRunTagged()) return;
     if (state.readOnly.isOn && isClientWrite(bytes, start, end)) return putError(out, KvError.readOnly);
     const wantsVersion = ((bytes[start + 1] as number) & HeaderFlag.withVersion) !== 0;
-    context.isSliced = isSliced(bytes, start);
-    context.isNoTouch = isNoTouch(bytes, start);
-    context.isUncounted = isUncounted(bytes, start);
+    context.request.isSliced = isSliced(bytes, start);
+    context.request.isNoTouch = isNoTouch(bytes, start);
+    context.request.isUncounted = isUncounted(bytes, start);
     if (isCall(op)) return this.call(op, wantsVersion);
     if (wantsVersion) throw malformed(`op ${op} with a version`);
     switch (op) {
@@ -431,11 +433,11 @@ export class RequestRunner {
     if (wantsVersion && command !== undefined) {
       if (command.onlyKeyAt === 0) throw malformed(`${command.name} with a version`);
       this.versionedKeyAt = command.onlyKeyAt;
-      context.storedVersion = -1;
+      context.request.storedVersion = -1;
       putArray(this.out, 2);
-    } else if (op === Op.callRead && context.isSliced) streams = this.beginStreaming();
+    } else if (op === Op.callRead && context.request.isSliced) streams = this.beginStreaming();
     if (command?.needsOneShard === true) context.usedKeys.begin(this.state.placements);
-    context.hasOneKey = command?.onlyKeyAt !== 0;
+    context.request.hasOneKey = command?.onlyKeyAt !== 0;
     const rest = runCommand(context, command, args);
     if (streams === null || (rest === undefined && !streams.isNeeded)) return rest;
     return this.finishStreaming(streams, rest);
@@ -449,7 +451,7 @@ export class RequestRunner {
 
   private beginStreaming(): ResultStreamer | null {
     const { context } = this;
-    return (context.streams = context.local?.streams?.begin(this.out) ?? null);
+    return (context.request.streams = context.local?.streams?.begin(this.out) ?? null);
   }
 
   private *finishStreaming(streams: ResultStreamer, rest: RemainingWork): Pausable<void> {
@@ -497,7 +499,8 @@ export class RequestRunner {
   /** Like `admit`, for a read or write of a resumable connection. */
   private admitTagged(bytes: Uint8Array, start: number, end: number): boolean {
     const { state, out, tag } = this;
-    const { reader, isWrite, local } = this.context;
+    const { reader, local } = this.context;
+    const { isWrite } = this.context.request;
     const { connections } = state;
     const op = bytes[start] as number;
     if (local !== null || !(isCall(op) || isScript(op) || isTransaction(op) || op === Op.resolve))
@@ -566,7 +569,7 @@ export class RequestRunner {
       yield* rest;
     } catch (error) {
       this.putFailure(error);
-      const lastVersion = this.context.versionBefore;
+      const lastVersion = this.context.request.versionBefore;
       const start = { changeCount: 0, messageCount: 0, lastVersion, outerVersion: lastVersion };
       if (state.canRollBack) yield* state.rollBack(start);
     }
@@ -662,10 +665,11 @@ export class RequestRunner {
     if (out.buffer[resultAt] === Tag.error) {
       out.buffer.copyWithin(mark, resultAt, out.length);
       out.length -= ARRAY_HEAD_BYTES;
-    } else if (context.storedVersion === state.lastVersion) {
-      putInt(out, context.storedVersion);
+    } else if (context.request.storedVersion === state.lastVersion) {
+      putInt(out, context.request.storedVersion);
     } else {
-      const { args, nowMs } = context;
+      const { args } = context;
+      const { nowMs } = context.request;
       // This second lookup is not a use of the key.
       state.countReads(false);
       putInt(
@@ -700,7 +704,8 @@ export class RequestRunner {
 
   private recordLinks(): void {
     const { state } = this;
-    const { usedKeys, local, nowMs } = this.context;
+    const { usedKeys, local } = this.context;
+    const { nowMs } = this.context.request;
     usedKeys.end(state.links, nowMs);
     if (usedKeys.found.length === 0) return;
     if (local === null) state.addLinks(usedKeys.found);

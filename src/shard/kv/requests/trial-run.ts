@@ -15,7 +15,8 @@ import {
   REPLY_TOO_LARGE,
 } from '../../protocol/index.js';
 import { Item, reclaimAfterWork } from '../../store/index.js';
-import { CommandContext, type KeyGuard } from '../commands/command-context.js';
+import { CommandContext } from '../commands/command-context.js';
+import type { KeyGuard } from '../commands/context-scopes.js';
 import { readCall, runCommand } from '../commands/registry.js';
 import { ShardState } from '../state/shard-state.js';
 import { firstScriptAt, isLikeScript, runTransaction } from '../transactions/transaction.js';
@@ -99,7 +100,7 @@ export function realGrowthOf(
   const { hashSeed, limits } = shard;
   const scratch = new ShardState({ hashSeed, firstSlot: 0, lastSlot: SLOT_COUNT - 1 }, undefined, limits);
   const c = new CommandContext(scratch, null, outer.valueBytesMax);
-  const trial = (c.guard = new Trial(shard, scratch));
+  const trial = (c.part.guard = new Trial(shard, scratch));
   scratch.clusterVersion = shard.clusterVersion;
   scratch.lastVersion = shard.lastVersion;
   scratch.feed.restartAt(0, 0, shard.lastVersion);
@@ -109,15 +110,15 @@ export function realGrowthOf(
   scratch.work.reset(TRIAL_STEPS_MAX, limits.requestMemoryBytesMax);
   scratch.work.beginSlice(TRIAL_STEPS_MAX);
   scratch.databases.holds.begin();
-  c.nowMs = scratch.timestampMs = Math.max(shard.timestampMs, stampMs);
-  c.aheadOfWallMs = outer.aheadOfWallMs;
+  c.request.nowMs = scratch.timestampMs = Math.max(shard.timestampMs, stampMs);
+  c.entry.aheadOfWallMs = outer.entry.aheadOfWallMs;
   c.outerWatches = shard.watches;
   c.beginRequest(new ByteWriter(64));
   try {
     const rest = run(c, bytes, start, end);
     while (rest?.next().done === false) if (scratch.work.shouldPause) return null;
     trial.noteGrowth();
-    return c.isSeeded ? null : trial.growth;
+    return c.request.isSeeded ? null : trial.growth;
   } catch (error) {
     // A single command fails before its first change. A transaction fails as a whole only at a limit, which may differ here.
     if (error instanceof ArgumentError || error instanceof Rejection)
@@ -138,7 +139,7 @@ export function realGrowthOf(
 function run(c: CommandContext, bytes: Uint8Array, start: number, end: number): RemainingWork {
   const { reader, decodedArgs } = c;
   const op = readOp(reader.reset(bytes, start, end));
-  c.isWrite = true;
+  c.request.isWrite = true;
   c.state.select(databaseOf(bytes, start));
   if (op === Op.transaction) return runTransaction(c, false, null);
   return runCommand(c, readCall(reader, op, decodedArgs), decodedArgs);

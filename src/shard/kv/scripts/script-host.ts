@@ -167,7 +167,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
     private readonly node: NodeScripts,
   ) {
     this.database = this.firstDatabase = context.state.database;
-    this.firstCharge = context.ceilingBytes === Infinity ? 0 : context.state.charge;
+    this.firstCharge = context.entry.ceilingBytes === Infinity ? 0 : context.state.charge;
     this.inputBytes = input.bytes;
     this.argumentsStart = input.argumentsStart;
     this.result = context.lastScript?.result ?? new ByteWriter();
@@ -196,7 +196,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
   }
 
   randomSeed(): number {
-    return seedOf(this.timeUs, this.context.salt);
+    return seedOf(this.timeUs, this.context.request.salt);
   }
 
   onLimit(message: string): void {
@@ -367,7 +367,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
    * memory.
    */
   private exceedsMemory(command: Command, args: Arguments): boolean {
-    if (!command.isWrite || this.context.ignoresLimits) return false;
+    if (!command.isWrite || this.context.part.ignoresLimits) return false;
     const { budget, charge } = this.context.state;
     const limit = Math.min(chargeLimit(NO_BUDGET), (budget.bytesMax || Infinity) + OVERDRAFT_BYTES);
     if (limit - charge >= AMPLE_BYTES && args.end(args.count - 1) <= SHORT_COMMAND_BYTES_MAX) return false;
@@ -379,7 +379,7 @@ export class ShardScriptHost implements ScriptHost, CommandCaller {
 }
 
 function runScriptCommand(c: CommandContext): RemainingWork {
-  return (c.script as ShardScriptHost).run(c);
+  return (c.request.script as ShardScriptHost).run(c);
 }
 
 /**

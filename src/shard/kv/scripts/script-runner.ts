@@ -160,7 +160,7 @@ export function* runEval(
   if (text !== null) work.charge(text.length);
   // The shard's part of a cross-shard transaction can't use stored scripts. The part may run again later, when the
   // shard no longer has the script.
-  const stored = c.guard === null ? state.scripts : null;
+  const stored = c.part.guard === null ? state.scripts : null;
   const script = text === null ? (transaction?.sent.get(digest) ?? stored?.get(digest)) : { digest, text };
   if (script === undefined) throw new MissingScriptError();
   const functionName = readFunctionName(reader);
@@ -204,11 +204,11 @@ export function* runEval(
   );
   host.facts = facts;
   const tracker = (host.tracker = facts && new ScriptTracker(state, facts, input));
-  c.script = host;
+  c.request.script = host;
   c.usedKeys.runScript(state.placements, state.database, permissions?.linkOwner);
   const savepoint = isRead ? null : state.savepoint();
   const succeeded = yield* runScript(compiled, input, host, out);
-  c.script = null;
+  c.request.script = null;
   const { messages } = host;
   host.close();
   endReply(out, begunAt);
@@ -219,9 +219,9 @@ export function* runEval(
     const error = errorOfReply(out, begunAt);
     if (error !== null) rejectOverLimit(error);
   }
-  c.usedKeys.endScript(succeeded, state.links, c.nowMs);
+  c.usedKeys.endScript(succeeded, state.links, c.request.nowMs);
   if (savepoint !== null && succeeded) state.releaseSavepoint(savepoint);
   else if (savepoint !== null) yield* state.rollBack(savepoint);
-  if (succeeded && transaction === null && c.guard === null) tracker?.reportWrites();
+  if (succeeded && transaction === null && c.part.guard === null) tracker?.reportWrites();
   if (succeeded && messages !== null) for (const batch of messages) state.messages.push(batch.view());
 }

@@ -41,7 +41,7 @@ export interface PartMoment {
   readonly aheadOfWallMs: number;
   /** The shard's latest tick before the part ran (request-clock.ts). */
   readonly clockUs: number;
-  /** See `CommandContext.salt`. */
+  /** See `RequestScope.salt`. */
   readonly salt: number;
 }
 

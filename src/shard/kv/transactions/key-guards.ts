@@ -1,10 +1,11 @@
 /**
- * The checks that a request in a cross-shard transaction runs before it uses a key (`CommandContext.guard`). A *part*
+ * The checks that a request in a cross-shard transaction runs before it uses a key (`PartScope.guard`). A *part*
  * is the share of the transaction that one shard runs. Each part runs twice: once when it is prepared, and again after
  * the commit.
  */
 import { copyBytes, EMPTY_BYTES } from '../../../foundation/base/index.js';
-import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
+import { WrongShardError, type CommandContext } from '../commands/command-context.js';
+import type { KeyGuard } from '../commands/context-scopes.js';
 import { KvError, Rejection } from '../../protocol/index.js';
 import type { ShardState } from '../state/shard-state.js';
 import { nextExpiryMsOf } from '../../store/index.js';

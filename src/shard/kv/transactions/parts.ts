@@ -16,7 +16,8 @@ import {
   HIGHEST_WORK_LIMITS,
   type WorkLimits,
 } from '../../../foundation/base/index.js';
-import { WrongShardError, type CommandContext, type KeyGuard } from '../commands/command-context.js';
+import { WrongShardError, type CommandContext } from '../commands/command-context.js';
+import type { KeyGuard } from '../commands/context-scopes.js';
 import { beginNested, checkManyKeys, readCall, runCommand } from '../commands/registry.js';
 import {
   ConnectionTag,
@@ -271,12 +272,12 @@ export class PartRunner {
       streams.wholeEnd = mark + Math.floor(state.limits.replyBytesMax / shardCount);
     }
     this.flags = PartFlag.read;
-    c.guard = keys;
+    c.part.guard = keys;
     try {
       putArray(out, 2);
       if (!(yield* this.runPart(c, mark))) return streams?.discard();
     } finally {
-      c.guard = null;
+      c.part.guard = null;
     }
     const stamp = new ByteWriter(32 + 4 * keys.locks.size);
     stamp.u64(state.lastVersion);
@@ -302,7 +303,7 @@ export class PartRunner {
     if (state.transactions.locks.blocks(stamp)) throw LOCK_CONFLICT;
     // The part was read at a replica that had applied more.
     if (stamp.version > state.lastVersion) c.local?.state.deferAtFollower();
-    const hasExpired = stamp.untilMs <= Math.max(c.nowMs, state.timestampMs);
+    const hasExpired = stamp.untilMs <= Math.max(c.request.nowMs, state.timestampMs);
     const hasChanged = stamp.isWholeShard
       ? stamp.version !== state.lastVersion
       : state.feed.mayHaveChanged(stamp.version, stamp.locks);
@@ -329,9 +330,9 @@ export class PartRunner {
     const { c, state } = this;
     return {
       timeMs: earlier?.timeMs ?? state.timestampMs,
-      aheadOfWallMs: earlier?.aheadOfWallMs ?? c.aheadOfWallMs,
+      aheadOfWallMs: earlier?.aheadOfWallMs ?? c.entry.aheadOfWallMs,
       clockUs: state.clock.lastUs,
-      salt: c.salt,
+      salt: c.request.salt,
     };
   }
 
@@ -360,7 +361,7 @@ export class PartRunner {
     this.setLimits(false);
     c.reader.reset(prepared.part);
     // The first run may have had the higher limits on its results.
-    c.isSliced = true;
+    c.request.isSliced = true;
     c.setIgnoresLimits(true);
     // The part never changes, so the table can borrow its large values, as it does from an entry.
     const { entryData } = state;
@@ -381,14 +382,15 @@ export class PartRunner {
   private *runAt(moment: PartMoment, guard: KeyGuard, flags: number): Pausable<boolean> {
     const { c, state } = this;
     const { timestampMs } = state;
-    const { nowMs, aheadOfWallMs, salt } = c;
+    const { nowMs, salt } = c.request;
+    const { aheadOfWallMs } = c.entry;
     const clock = new RequestClock(moment.clockUs);
     this.flags = flags;
-    c.guard = guard;
-    c.nowMs = moment.timeMs;
-    c.aheadOfWallMs = moment.aheadOfWallMs;
-    c.ownClock = clock;
-    c.salt = moment.salt;
+    c.part.guard = guard;
+    c.request.nowMs = moment.timeMs;
+    c.entry.aheadOfWallMs = moment.aheadOfWallMs;
+    c.request.ownClock = clock;
+    c.request.salt = moment.salt;
     try {
       for (const rest = this.runPart(c); ; yield) {
         state.timestampMs = moment.timeMs;
@@ -401,11 +403,11 @@ export class PartRunner {
     } finally {
       state.timestampMs = timestampMs;
       state.isSecondRun = false;
-      c.guard = null;
-      c.nowMs = nowMs;
-      c.aheadOfWallMs = aheadOfWallMs;
-      c.ownClock = null;
-      c.salt = salt;
+      c.part.guard = null;
+      c.request.nowMs = nowMs;
+      c.entry.aheadOfWallMs = aheadOfWallMs;
+      c.request.ownClock = null;
+      c.request.salt = salt;
       state.clock.advanceTo(clock.lastUs);
     }
   }
@@ -430,7 +432,7 @@ export class PartRunner {
       c.reader.reset(requests.buffer, start, requests.position);
       // A request with keys in several shards runs on a scratch state, which has its own context (remote-keys.ts). Even
       // a read may write there, because the other shards' keys have to be copied in first.
-      c.isWrite = c !== this.c || (this.flags & PartFlag.read) === 0;
+      c.request.isWrite = c !== this.c || (this.flags & PartFlag.read) === 0;
       yield* this.runRequest(c);
       c.out = out;
       const tag = out.buffer[resultAt];
@@ -451,7 +453,7 @@ export class PartRunner {
     if (bytes > c.replyBytesMax && this.streams?.mayReturnPart(bytes) !== true) throw REPLY_TOO_LARGE;
   }
 
-  /** Runs the request at the reader's position. It may write only if `c.isWrite` is set. */
+  /** Runs the request at the reader's position. It may write only if `c.request.isWrite` is set. */
   private *runRequest(c: CommandContext): Pausable<void> {
     const { reader, state } = c;
     const { buffer, position: start, end } = reader;
@@ -459,13 +461,13 @@ export class PartRunner {
     const isWrite = isWriteOp(op);
     if (hasRequestFields(buffer, start, op === Op.withRemoteKeys ? HeaderFlag.batch : 0))
       throw malformed('flags in a part');
-    if (isWrite && !c.isWrite) throw malformed('a write in a transaction of reads');
-    if (state.readOnly.isOn && !c.ignoresLimits && isClientWrite(buffer, start, end)) throw READ_ONLY;
-    c.isNoTouch = isNoTouch(buffer, start);
+    if (isWrite && !c.request.isWrite) throw malformed('a write in a transaction of reads');
+    if (state.readOnly.isOn && !c.part.ignoresLimits && isClientWrite(buffer, start, end)) throw READ_ONLY;
+    c.request.isNoTouch = isNoTouch(buffer, start);
     beginNested(c, databaseOf(buffer, start), isWrite);
     c.resetRandom();
     const streams = isCall(op) || isTransaction(op) ? (this.streams?.begin(c.out) ?? null) : null;
-    c.streams = streams;
+    c.request.streams = streams;
     if (isCall(op)) {
       if ((this.flags & PartFlag.drains) !== 0) c.beginDraining();
       state.isDraining = (this.flags & PartFlag.drains) !== 0;

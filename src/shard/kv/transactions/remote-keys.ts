@@ -13,7 +13,8 @@ import {
   SLOT_COUNT,
 } from '../../../foundation/base/index.js';
 import { receiveFound } from '../commands/arriving-keys.js';
-import { CommandContext, KeysApartError, type KeyGuard } from '../commands/command-context.js';
+import { CommandContext, KeysApartError } from '../commands/command-context.js';
+import type { KeyGuard } from '../commands/context-scopes.js';
 import { encodeImportKey, imageOfFound, type KeyChange } from '../commands/key-images.js';
 import {
   DATABASE_COUNT,
@@ -145,7 +146,8 @@ export function* runWithRemoteKeys(
   isBatch: boolean,
   run: NestedRunners,
 ): Pausable<void> {
-  const { reader, out, isWrite } = c;
+  const { reader, out } = c;
+  const { isWrite } = c.request;
   const { hashSeed, limits, work } = state;
   work.charge(SCRATCH_STEPS);
   const scratch = new ShardState(
@@ -159,27 +161,27 @@ export function* runWithRemoteKeys(
   scratch.databases.holds.begin();
   scratch.feed = keys;
   scratch.observers = state.observers;
-  scratch.hasCaller = state.hasCaller && !c.ignoresLimits;
-  c.touchesKeys = true;
+  scratch.hasCaller = state.hasCaller && !c.part.ignoresLimits;
+  c.command.touchesKeys = true;
   scratch.clusterVersion = state.clusterVersion;
-  scratch.timestampMs = Math.max(state.timestampMs, c.nowMs);
+  scratch.timestampMs = Math.max(state.timestampMs, c.request.nowMs);
   scratch.wallOffset = state.wallOffset;
   scratch.lastVersion = scratch.timestampMs % 2 ** 32;
-  inner.nowMs = scratch.timestampMs;
+  inner.request.nowMs = scratch.timestampMs;
   inner.beginRequest(new ByteWriter(64));
-  inner.aheadOfWallMs = c.aheadOfWallMs;
-  inner.ownClock = c.clock;
-  inner.salt = c.salt;
-  inner.guard = keys;
+  inner.entry.aheadOfWallMs = c.entry.aheadOfWallMs;
+  inner.request.ownClock = c.clock;
+  inner.request.salt = c.request.salt;
+  inner.part.guard = keys;
   inner.outer = c;
-  c.inner = inner;
-  inner.isSliced = c.isSliced;
-  c.onAbandoned = () => {
+  inner.request.isSliced = c.request.isSliced;
+  const free = (): void => {
     inner.closeCollections();
     scratch.dropJournal();
     scratch.databases.clear();
-    c.onAbandoned = c.inner = null;
+    c.part.scratch = null;
   };
+  c.part.scratch = { context: inner, free };
   try {
     inner.reader.reset(reader.view(reader.u32()));
     if (!(yield* run.part(inner))) throw malformed('remote keys');
@@ -200,7 +202,7 @@ export function* runWithRemoteKeys(
     const writes = new ByteWriter(64);
     const runOne = function* (request: Uint8Array): Pausable<void> {
       inner.out = out;
-      inner.isWrite = isWrite;
+      inner.request.isWrite = isWrite;
       inner.reader.reset(request);
       yield* run.request(inner);
       while (!scratch.commit()) yield;
@@ -212,7 +214,7 @@ export function* runWithRemoteKeys(
     yield* isBatch ? runScripts(c, inner, keys, runOne) : runOne(reader.view(reader.remaining));
     putBytes(out, writes.view());
   } finally {
-    c.onAbandoned?.();
+    c.part.scratch?.free();
   }
 }
 

@@ -60,7 +60,7 @@ const CHECK_STEPS = 10;
 
 /**
  * How a transaction runs inside a cross-shard transaction, whose coordinator may take its result apart.
- * - `piece`: with `c.streams`, each command gets its own handle. Otherwise the caller may stream the whole result.
+ * - `piece`: with `c.request.streams`, each command gets its own handle. Otherwise the caller may stream the whole result.
  * - `batch`: a result that exceeds a batch's limits fails the request, which is then repeated alone.
  * - `locks`: see `PartFlag.locksOnly`.
  */
@@ -72,7 +72,8 @@ export function* runTransaction(
   runner: ScriptRunner | null,
   mode: TransactionMode = 'alone',
 ): Pausable<void> {
-  const { reader, state, out, streams } = c;
+  const { reader, state, out } = c;
+  const { streams } = c.request;
   const { work } = state;
   const { buffer, end } = reader;
   let watched = reader.u32();
@@ -81,7 +82,7 @@ export function* runTransaction(
   // A read-only shard can exempt one writer, such as an import, which identifies itself with a token. Any other token
   // aborts the transaction, as if a watched key had changed. A cross-shard transaction runs twice, at prepare and at
   // commit. The second run has `ignoresLimits` set and skips the token check, which the first run passed.
-  let isUnchanged = writer === 0 || writer === state.readOnly.writer || c.ignoresLimits;
+  let isUnchanged = writer === 0 || writer === state.readOnly.writer || c.part.ignoresLimits;
   let isKnown = true;
   for (let left = watched; left > 0; left--) {
     const hasChanged = hasWatchedKeyChanged(c);
@@ -122,11 +123,11 @@ export function* runTransaction(
     const op = readOp(reader);
     if (hasRequestFields(buffer, start)) throw malformed('flags of a nested command');
     if (isRead && isWriteOp(op)) throw malformed('a write in a transaction of reads');
-    c.isNoTouch = isNoTouch(buffer, start);
+    c.request.isNoTouch = isNoTouch(buffer, start);
     beginNested(c, databaseOf(buffer, start), isWriteOp(op));
     if (mode === 'locks') return lockOtherKeys(c, op);
     if (mode === 'piece') commandStreams = streams?.begin(out) ?? null;
-    c.streams = isScript(op) ? null : commandStreams;
+    c.request.streams = isScript(op) ? null : commandStreams;
     if (isScript(op)) return runEval(c, op === Op.evalRead, runner, scripts);
     return runCommand(c, readCall(reader, op, c.decodedArgs), c.decodedArgs);
   };
@@ -251,7 +252,7 @@ function hasWatchedKeyChanged(c: CommandContext): boolean | null {
     state.select(database, true);
     const exists = c.findKey(key, 0, key.length);
     // In a second run, the key has been locked since the first one, but its marker may be gone.
-    return !c.ignoresLimits && hasChangedSince(c, exists, readWatchStamp(new ByteReader(stamp)));
+    return !c.part.ignoresLimits && hasChangedSince(c, exists, readWatchStamp(new ByteReader(stamp)));
   }
   const database = reader.u8();
   if (database >= DATABASE_COUNT) throw malformed('database of a watched key');

@@ -11,13 +11,8 @@ function read(sampler: KeySampler, key: Uint8Array): void {
   const state = { placements: NO_PLACEMENTS, database: 0, lookupHash: 1, found };
   sampler.onLookup(
     {
-      keyBytes: key,
-      keyStart: 0,
-      keyEnd: key.length,
-      nowMs: 0,
-      name: 'get',
-      isWrite: false,
-      isUncounted: false,
+      command: { name: 'get', keyBytes: key, keyStart: 0, keyEnd: key.length },
+      request: { nowMs: 0, isWrite: false, isUncounted: false },
       state,
     },
     true,
