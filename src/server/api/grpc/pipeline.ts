@@ -536,10 +536,10 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       this.order.onLookup(token, unfit ?? (isAcross ? SESSION_ACROSS_SHARDS : null));
     }
     if (isReportedGet(deps, reader)) markAsUncounted(scratch.buffer);
+    const isIndependent = reader.isIndependent && !isWriteOp(scratch.buffer[0] as number);
     const request = deps.request.resetFrom(scratch, token, this.deadline);
     const renewalMs = waits && reader.kind !== OperationKind.get ? askedMsOf(reader.header, Infinity) : 0;
     request.until(this.deadlineMax, renewalMs);
-    const isIndependent = reader.isIndependent && !isWriteOp(scratch.buffer[0] as number);
     const flags = this.readFlags + (isIndependent ? INDEPENDENT_READ : 0);
     request.with(call === null ? flags : call.flagsOf(flags), span ?? this.requestSpan);
     if (isAcrossShards) {

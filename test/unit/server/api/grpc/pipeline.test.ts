@@ -468,3 +468,19 @@ describe('a pipeline', () => {
     for (const { ended } of [stream, idle, harness.open()]) expect(ended?.failure?.code).toBe('UNAVAILABLE');
   });
 });
+
+it('ignores `independent` for a write, even if the gateway takes its buffer', () => {
+  const harness = new GrpcHarness();
+  const stream = harness.open();
+  const message = batch((w) => {
+    for (const [id, bytes] of [1, 3 * 1024 * 1024].entries()) {
+      w.inShard(0, false, true);
+      w.set(id, utf8('k'), new Uint8Array(bytes), CacheExpiryKind.none, 0, 0, false);
+    }
+  });
+  stream.handler?.onMessage(message);
+  harness.time.runTurn();
+  const [small, large] = harness.gateway.waiting;
+  expect(large?.client === small?.client).toBe(true);
+  expect(harness.gateway.flags).toEqual([0, 0]);
+});
