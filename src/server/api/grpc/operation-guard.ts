@@ -230,7 +230,8 @@ export class OperationGuard {
     { kind, keyStart, keyEnd }: KeyOperation,
     bytes: Uint8Array,
   ): AuditEvent | null {
-    if (!this.isSampled(bytes, keyStart, keyEnd)) return null;
+    // A `resolve` goes to its shard even if this node doesn't know the kind of its write.
+    if (kind === OperationKind.none || !this.isSampled(bytes, keyStart, keyEnd)) return null;
     return this.eventOf(request, PERMISSIONS[kind as KeyKind].command, bytes.subarray(keyStart, keyEnd));
   }
 

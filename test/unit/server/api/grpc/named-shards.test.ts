@@ -133,3 +133,16 @@ test('E225 a clear is rejected if the client or the node has missed a slot migra
   harness.gateway.placeInShards(PLACED);
   expect(clear(7)).toBe('STALE_MAP');
 });
+
+test('a resolve of an unknown kind of write is looked up while its key is audited', () => {
+  const harness = new GrpcHarness();
+  harness.access.audit.setRules([{ prefix: '', user: '', oneIn: 1 }]);
+  harness.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules: ['+@all', '~a'] }], roles: [] });
+  const newerKind = 99 as OperationKind;
+  const fill = (w: PipelineRequestWriter): void => {
+    w.inSession(1, 0);
+    w.inShard(4, true);
+    w.ofShard(1, KEY, newerKind, EMPTY_BYTES);
+  };
+  expect(run(harness, fill, { ...sessionOf(harness), order: Order.strict }).error).toBe('INVALID_ARGUMENT');
+});
