@@ -37,7 +37,7 @@ const UNKNOWN: Rejection = {
 
 /** The unary call or the stream that a blocking call belongs to. */
 export interface BlockingCallOwner {
-  readonly window: ReplyRoom;
+  readonly window: ReplyRoom & { expect(token: number, isWrite: boolean): void };
   onWaiting?(token: number, why: Waiting): void;
   /** Called just before the result of a call that had to wait. The time until `wokenMs` isn't part of its duration. */
   onUnblocked(token: number, wokenMs: MonoMs): void;
@@ -47,7 +47,7 @@ export interface BlockingCallOwner {
 /** The part of `CommandCall` that checks permissions. */
 interface CheckedCall {
   readonly denial: Rejection | null;
-  denialOf(command: Command, args: Arguments): string;
+  checkPermissions(command: Command, args: Arguments): Rejection | null;
 }
 
 /** A node's blocking calls. */
@@ -172,8 +172,8 @@ export class BlockingCall implements GatewayClient {
 
   admitTry(command: Command, args: Arguments): 'now' | { error: string } {
     this.guard.beginChecks();
-    const error = this.call.denialOf(command, args);
-    return error === '' ? 'now' : { error };
+    const denial = this.call.checkPermissions(command, args);
+    return denial === null ? 'now' : { error: denial.message };
   }
 
   onWaiting(_token: number, why: Waiting): void {

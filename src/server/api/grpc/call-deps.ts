@@ -1,7 +1,6 @@
 /** The dependencies, limits and shared objects that the server provides to its calls and streams. */
 import type { Login } from '../../access/index.js';
 import type { ByteWriter, ErrorReason, MonoMs } from '../../../foundation/base/index.js';
-import type { RequestHeader } from '../../../foundation/cache-codec/index.js';
 import type { CommandGateway, Request, SessionGrants } from '../../gateway/port.js';
 import type { ClusterDirectory } from '../../../foundation/topology/index.js';
 import { hasSession, isWriteOp, type SessionFieldsSlot } from '../../../shard/protocol/index.js';
@@ -88,16 +87,6 @@ export interface CallDeps {
   clusterVersion(): number;
   /** Writes one line to the debug log. It omits the error's message, which may quote the request. */
   logFailure(call: string, reason: ErrorReason, correlationId: string): void;
-}
-
-/** Returns a request's deadline. `callMs` is the time left until the gRPC deadline, or Infinity if there is none. */
-export function deadlineOf(deps: CallDeps, header: RequestHeader, nowMs: MonoMs, callMs: number): MonoMs {
-  return nowMs + Math.min(askedMsOf(header, callMs), deps.limits.requestTimeoutMs);
-}
-
-/** Returns how long the caller is willing to wait, or Infinity if it has set no limit. */
-export function askedMsOf(header: RequestHeader, callMs: number): number {
-  return Math.min(header.deadlineMs === 0 ? Infinity : header.deadlineMs, callMs);
 }
 
 /** Whose value may exceed the limit on a message: a write's, and that of a read with `accepts_large_values`. */

@@ -127,10 +127,8 @@ export class CommandCall implements CallCounts, CommandCaller {
   keyCount = 0;
   hits = 0;
   misses = 0;
-  /** The rejection behind the last error that `denialOf` returned, or null. */
+  /** The last result of `checkPermissions`. */
   denial: Rejection | null = null;
-  /** See `NEEDS_LEASE`. */
-  hasWaited = false;
   /** If set, this is the call's `Reply`, and nothing must be submitted. */
   localReply: Uint8Array | null = null;
   private script: StoredScript | null = null;
@@ -145,8 +143,15 @@ export class CommandCall implements CallCounts, CommandCaller {
     private readonly guard: OperationGuard,
     private readonly request: Correlated,
     /** Whether this node checks that all keys are in one shard. If false, the shard makes that check. */
-    private readonly checksShards = true,
+    private readonly checksShards: boolean,
+    /** See `NEEDS_LEASE`. */
+    private readonly hasWaited: boolean,
   ) {}
+
+  /** Whether the call was accepted, but has no command to submit. */
+  get staysHere(): boolean {
+    return this.isMisrouted || this.localReply !== null;
+  }
 
   /**
    * Like `encodeCommand`, but for the operation that `op` has just read from a pipeline request. Check `isMisrouted`
@@ -161,8 +166,7 @@ export class CommandCall implements CallCounts, CommandCaller {
       const call = CALL_OPERATION.decode(op.bytes.subarray(op.valueStart, op.valueEnd));
       const routedBy = isRouted ? op.bytes.subarray(op.keyStart, op.keyEnd) : null;
       const rejection = this.encodeCommand(w, call, headerFlags, nowMs, routedBy);
-      this.acceptsParts =
-        call.acceptsParts && rejection === null && this.localReply === null && !this.isMisrouted;
+      this.acceptsParts = call.acceptsParts && rejection === null && !this.staysHere;
       if (this.acceptsParts) allowSlices(w.buffer, 0);
       return rejection;
     } catch (error) {
@@ -300,8 +304,11 @@ export class CommandCall implements CallCounts, CommandCaller {
   }
 
   denialOf(command: Command, args: Arguments): string {
-    this.denial = this.guard.checkCommand(this.request, command, args);
-    return this.denial?.message ?? '';
+    return this.checkPermissions(command, args)?.message ?? '';
+  }
+
+  checkPermissions(command: Command, args: Arguments): Rejection | null {
+    return (this.denial = this.guard.checkCommand(this.request, command, args));
   }
 
   /**

@@ -8,7 +8,6 @@ import {
   CacheSetCondition,
   Consistency,
   ENVELOPE_BYTES_MAX,
-  isReadKind,
   OperationKind,
   Order,
   type PipelineRequestReader,
@@ -17,15 +16,12 @@ import {
 import { readFlags } from '../../../replication/group/index.js';
 import {
   beginCall,
-  hasSession,
   HeaderFlag,
   KEY_BYTES_MAX,
   putNumber,
-  putSessionFields,
   putValue,
   putWord,
   SEQUENCE_MAX,
-  type SessionFieldsSlot,
 } from '../../../shard/protocol/index.js';
 import { commandNamed, EXPIRY_MS_MAX, type Command } from '../../../shard/kv/index.js';
 import type { SessionGrants } from '../../gateway/port.js';
@@ -110,8 +106,7 @@ const BAD_CONDITION = invalid('unknown set condition');
 const NO_GRANT = invalid('session and session_granted_ms must be given together');
 const NOT_GRANTED = invalid('session_granted_ms is too large: copy it from the OpenSession response');
 const NO_SEQUENCE = invalid('a write in a session needs a sequence, and lowest_pending must not exceed it');
-const NO_SESSION = invalid('the operation has a sequence, but the header has no session');
-const BAD_SEQUENCE = invalid('a sequence must be below 2^48, and lowest_pending must not exceed it');
+export const BAD_SEQUENCE = invalid('a sequence must be below 2^48, and lowest_pending must not exceed it');
 const BAD_ORDER = invalid('unknown order');
 const SEQUENCE_IN_HEADER = invalid(
   'in a batch or a Pipeline, set the sequence in each operation instead of the header',
@@ -161,21 +156,6 @@ export const SESSION_ACROSS_SHARDS: Rejection = {
 /** Whether the operation may be a cross-shard write in a session. */
 export function hasHome({ header, shard }: PipelineRequestReader): boolean {
   return header.order === Order.none && shard !== 0;
-}
-
-const SESSION_OF_OTHER_ROUTING: Rejection = {
-  reason: 'SESSION_EXPIRED',
-  message:
-    'keys have moved to another shard since the session was opened, or session_routing_version is missing from the header: open a new session',
-};
-
-/**
- * Rejects a session write if the routing of keys to shards has changed since the session was opened. Only the shard
- * that applied a write can recognize a retry, so all attempts must go to the same shard. The check is needed only if
- * the client left the choice of shard to this node.
- */
-export function routingRejection(header: RequestHeader, directory: ClusterDirectory): Rejection | null {
-  return header.sessionRoutingVersion === directory.map().routingVersion ? null : SESSION_OF_OTHER_ROUTING;
 }
 
 /** Rejects a request that is meant for a different cluster. */
@@ -276,55 +256,6 @@ export function encodeOperation(
     case OperationKind.none:
       return NO_KIND;
   }
-}
-
-/** The part of `CallDeps` that encodes an operation. */
-interface EncodingDeps {
-  readonly scratch: ByteWriter;
-  readonly sessionFields: SessionFieldsSlot;
-  readonly limits: { readonly valueBytesMax: number };
-}
-
-/**
- * Encodes the reader's current operation and its session fields into `scratch`, which must be empty. `encodeOwn`
- * encodes the operations that `encodeOperation` doesn't support.
- */
-export function encodeWithSession(
-  deps: EncodingDeps,
-  reader: PipelineRequestReader,
-  owner: number,
-  encodeOwn: ((headerFlags: number) => Rejection | null) | null = null,
-): Rejection | null {
-  const { scratch } = deps;
-  const { valueBytesMax } = deps.limits;
-  const { header, bytes, sequence, lowestPending } = reader;
-  const inSession = sequence !== 0 && !isReadKind(reader.kind);
-  if (inSession && header.session === 0) return NO_SESSION;
-  if (lowestPending > sequence || sequence > SEQUENCE_MAX) return BAD_SEQUENCE;
-  const rejection =
-    encodeOwn === null
-      ? encodeOperation(scratch, reader, bytes, bytes, valueBytesMax, inSession ? 'inSession' : 'plain')
-      : encodeOwn(inSession ? HeaderFlag.session : 0);
-  // A `call` operation (command-call.ts) may have no session fields to fill in. Either its command is a read, or there
-  // is no command to submit and `scratch` is empty.
-  if (rejection !== null || !inSession || scratch.length === 0 || !hasSession(scratch.buffer, 0))
-    return rejection;
-  putSessionOf(deps, reader, owner);
-  return null;
-}
-
-/** Fills in `sessionFields`, and those of the command in `scratch`. */
-export function putSessionOf(
-  { scratch, sessionFields }: EncodingDeps,
-  { header, sequence, lowestPending }: PipelineRequestReader,
-  owner: number,
-): void {
-  sessionFields.session = header.session;
-  sessionFields.grantedMs = header.sessionGrantedMs;
-  sessionFields.owner = owner;
-  sessionFields.sequence = sequence;
-  sessionFields.lowestPending = lowestPending;
-  putSessionFields(scratch, 0, sessionFields);
 }
 
 /** Starts a call whose first argument is the operation's key. */

@@ -1,5 +1,5 @@
 /**
- * One Pipeline stream. It reads the operations in each message from the client, submits them to the gateway, and sends
+ * One Pipeline stream. It reads the operations in each message from the client, runs them (operation-runner.ts), and sends
  * each result when it is ready.
  *
  *   open --client half-closes-------> open, not reading --all responded--> ended --> closed
@@ -16,7 +16,6 @@
  *   (stream-flow-control.ts). It resumes automatically.
  * - A closed stream holds no memory.
  */
-import type { AuditEvent } from '../../access/index.js';
 import {
   assert,
   copyBytes,
@@ -40,23 +39,11 @@ import {
   ACROSS_SHARDS,
   ClientQueue,
   INDEPENDENT_READ,
-  internalClient,
-  Request,
   type GatewayClient,
   type UnorderedWindow,
   type Waiting,
 } from '../../gateway/port.js';
-import {
-  beginCommand,
-  hasSession,
-  HeaderFlag,
-  isWriteOp,
-  markAsUncounted,
-  Op,
-  putPrevious,
-  SessionKind,
-} from '../../../shard/protocol/index.js';
-import { appendRequeue, encodeAcknowledge, REQUEUE_FOR_CLIENT } from '../../../shard/kv/index.js';
+import { isWriteOp, markAsUncounted, putPrevious } from '../../../shard/protocol/index.js';
 import type {
   CallerOutput,
   MessageStream,
@@ -64,52 +51,23 @@ import type {
   Span,
 } from '../../../foundation/ports/index.js';
 import { StreamFlowControl, type StreamTurns, type TurnTaker } from '../stream-flow-control.js';
-import { BlockingCall, type BlockingCallOwner } from './blocking-call.js';
-import {
-  askedMsOf,
-  checkValue,
-  deadlineOf,
-  RESPONSE_BYTES_FLUSH,
-  ValueOf,
-  valueOfCommand,
-  type CallDeps,
-} from './call-deps.js';
-import { CommandCall, NEEDS_LEASE } from './command-call.js';
+import type { BlockingCallOwner } from './blocking-call.js';
+import { RESPONSE_BYTES_FLUSH, ValueOf, type CallDeps } from './call-deps.js';
 import { OPERATION_NAMES } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
 import { NO_SHARD, SEQUENCE_REUSED } from './operation-outcome.js';
-import {
-  encodeWithSession,
-  invalid,
-  putSessionOf,
-  readFlagsOf,
-  clusterRejection,
-  rejectionOfHeader,
-  routingRejection,
-  resultFlags,
-  SESSION_ACROSS_SHARDS,
-  STOPPING,
-  type Rejection,
-} from './operation.js';
+import { OperationRunner, type StreamChecks } from './operation-runner.js';
+import { SESSION_ACROSS_SHARDS, STOPPING, type Rejection } from './operation.js';
+import { PendingOperations, type PendingOperation } from './pending-operations.js';
 import { PipelineBlocking } from './pipeline-blocking.js';
 import { countReport, isCountedGet, isReportedGet, type ReadReportDeps } from './read-reports.js';
 import { CallInParts, TransactionInParts, type ReplyInParts } from './reply-parts.js';
-import { isLookupDespite, SessionOrder } from './session-order.js';
-import { ShardOperation } from './shard-operations.js';
+import type { RunningOperation } from './running-operation.js';
+import { SessionCleanup } from './session-cleanup.js';
+import { SessionOrder } from './session-order.js';
+import type { ShardOperation } from './shard-operations.js';
 
 const CALL = 'Pipeline';
-const OLD_MAP: Rejection = {
-  reason: 'STALE_MAP',
-  message: 'keys have moved to another shard: fetch the new shard map',
-};
-const UNKNOWN_SHARD: Rejection = {
-  reason: 'STALE_MAP',
-  message: "the shard is not in this node's shard map",
-};
-const RETIRED_SHARD: Rejection = {
-  reason: 'SESSION_EXPIRED',
-  message: 'the shard was merged into another shard, and its sessions no longer exist',
-};
 const PARTS_LOST: Rejection = {
   reason: 'UNAVAILABLE',
   message: 'the node that has the reply has dropped it, or is unreachable',
@@ -122,8 +80,6 @@ const CUT_OFF: Rejection = {
   reason: 'UNAVAILABLE',
   message: 'the node is cut off from the majority: use another node',
 };
-const READ_NOT_APPLIED: Rejection = { reason: 'NOT_APPLIED', message: 'the command only reads' };
-const NOTHING_TO_RESOLVE = invalid('resolve requires a shard and a write with a sequence');
 
 /** What a stream needs from its server in addition to `CallDeps`. */
 export interface PipelineDeps extends CallDeps, ReadReportDeps {
@@ -137,7 +93,6 @@ export interface PipelineDeps extends CallDeps, ReadReportDeps {
 
 /** The generation of a blocking call (see pipeline-blocking.ts). */
 const NO_GENERATION = -1;
-const NOT_AUDITED: readonly AuditEvent[] = [];
 
 /**
  * Reading the clock is expensive compared to a small operation, so small operations are timed in groups of this many.
@@ -151,12 +106,12 @@ const HEARTBEAT_MS = 300;
 
 type Phase = 'open' | 'stopping' | 'ended' | 'closed';
 
-export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCallOwner, TurnTaker {
+export class Pipeline
+  implements MessageStreamHandler, GatewayClient, BlockingCallOwner, TurnTaker, StreamChecks
+{
   readonly queue = new ClientQueue();
   readonly mayCrossShards = true;
   isTurnScheduled = false;
-  /** The number of pending operations. */
-  pendingCount = 0;
   readonly window: UnorderedWindow<ReplyInParts>;
 
   private phase: Phase = 'open';
@@ -166,11 +121,9 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   private readonly flow: StreamFlowControl;
   private readonly reader = new PipelineRequestReader();
   private readonly responses = new PipelineResponseWriter();
-  /** The records of the operations by token, and those that aren't in use. */
-  private operations: PendingOperation[] = [];
-  private unused: PendingOperation[] = [];
-  /** The total size of the pending operations' commands. */
-  private commandBytes = 0;
+  private readonly runner: OperationRunner;
+  private readonly pending = new PendingOperations(this);
+  private readonly cleanup: SessionCleanup;
   private readonly blocking: PipelineBlocking;
   /** The gateway's client for the reads with `Operation.independent`, which keeps them apart from the stream's writes. */
   private independentReads: GatewayClient | null = null;
@@ -186,26 +139,9 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   private leaseWait: 'none' | 'waiting' | 'over' = 'none';
   private isInMessage = false;
   private nowMs: MonoMs = 0;
-  /**
-   * How many releases the client may send to each shard. It gets one with each value that the shard stores in a session.
-   * Six are enough, for the SDK's three current sessions and the previous ones.
-   */
-  private readonly allowedReleases = new Map<number, number>();
-  /** Closing is a write, so the client gets one with each write in a session that it was allowed to make. */
-  private allowedCloses = 0;
   /** See `MessageStream.span`. */
   private readonly requestSpan: Span | null | undefined;
   private readonly onLoginEnded = (): void => this.closeWhenIdle();
-
-  // The deadline from the header of the message that is being read.
-  private deadline: MonoMs = 0;
-  private deadlineMax: MonoMs = 0;
-  private rejection: Rejection | null = null;
-  private readFlags = 0;
-
-  // The current operation's span, and its correlation ID once a log line has needed it.
-  private span: Span | null = null;
-  private knownId = '';
 
   // True if the next response should include a session.
   private wantsSession = false;
@@ -230,6 +166,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   ) {
     guard.streams.add(this.onLoginEnded);
     this.requestSpan = stream.span;
+    this.runner = new OperationRunner(deps, guard, CALL, this);
+    this.cleanup = new SessionCleanup(deps);
     this.blocking = new PipelineBlocking(deps.limits);
     const { turns, gateway, clock } = deps;
     this.window = gateway.unorderedWindow(deps.limits, this, this);
@@ -241,17 +179,20 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     this.responses.begin();
   }
 
-  /** The current operation's correlation ID. */
-  get correlationId(): string {
-    return (this.knownId ||= this.idFor(this.span?.traceParent ?? this.reader.header.traceParent));
+  get pendingCount(): number {
+    return this.pending.count;
   }
 
-  private idFor(traceParent = ''): string {
+  get linkOwner(): GatewayClient['linkOwner'] {
+    return this.guard.login.principal.permissions.linkOwner;
+  }
+
+  correlationIdOf(traceParent = ''): string {
     return this.stream.correlationId ?? this.guard.correlationIdOf(traceParent);
   }
 
-  private operationOf(token: number): PendingOperation {
-    return this.operations[token] as PendingOperation;
+  private get hasEnded(): boolean {
+    return this.phase === 'ended' || this.phase === 'closed';
   }
 
   // Stream events.
@@ -328,10 +269,10 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
 
   /** Ends the stream at once, although operations may be pending. */
   disconnect(): void {
-    if (this.phase === 'open' || this.phase === 'stopping') this.fail(STOPPING.reason, STOPPING.message);
+    if (!this.hasEnded) this.fail(STOPPING.reason, STOPPING.message);
   }
 
-  // Operations.
+  // Reading messages.
 
   private readOperations(): void {
     const { clock, turns } = this.deps;
@@ -375,7 +316,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
 
   /** A blocking call counts only until it starts. The gateway then charges it to the node's input budget. */
   private get pendingBytes(): number {
-    return this.commandBytes + this.blocking.waitingBytes;
+    return this.pending.commandBytes + this.blocking.waitingBytes;
   }
 
   private mayReadAgain(): boolean {
@@ -388,19 +329,16 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
 
   private beginMessage(message: Uint8Array): void {
     const { header } = this.reader.reset(message);
-    this.deadline = deadlineOf(this.deps, header, this.nowMs, Infinity);
-    this.deadlineMax = this.nowMs + askedMsOf(header, Infinity);
-    this.rejection =
-      clusterRejection(header.clusterId, this.deps.directory) ??
-      rejectionOfHeader(header, true, this.deps.sessions);
-    this.readFlags = readFlagsOf(header);
+    const { runner, cleanup, guard } = this;
+    const rejection = runner.beginMessage(header, this.nowMs, Infinity);
     this.queue.isShared ||= header.order === Order.strict;
-    if (header.releaseBelow !== 0 && this.rejection === null) this.release(header);
-    if (header.closeSession && header.session !== 0 && this.rejection === null) this.closeSession(header);
-    if (header.readReport !== undefined && this.rejection === null)
-      countReport(this.deps, this.guard, header.readReport);
+    if (rejection === null) {
+      if (header.releaseBelow !== 0) cleanup.release(header, runner.deadline);
+      if (header.closeSession && header.session !== 0) cleanup.close(header, guard.login.principal.owner);
+      if (header.readReport !== undefined) countReport(this.deps, guard, header.readReport);
+    }
     if (header.confirmId !== 0 || header.cancelId !== 0) this.endDelivery(header);
-    if (!header.wantSession || this.rejection?.reason === 'WRONG_CLUSTER') return;
+    if (!header.wantSession || rejection?.reason === 'WRONG_CLUSTER') return;
     // This is the SDK's probe. An answer from a node that is cut off would attract calls.
     if (header.confirmsPops && this.deps.isCutOff()) this.blocking.cancelAll(CUT_OFF);
     else this.wantsSession = true;
@@ -421,138 +359,50 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     this.deps.turns.schedule(this);
   }
 
-  private closeSession({ session, sessionGrantedMs: grantedMs, releaseShard }: RequestHeader): void {
-    if (this.allowedCloses === 0 || this.deps.directory.map().shard(releaseShard) === null) return;
-    this.allowedCloses--;
-    const { owner } = this.guard.login.principal;
-    this.deps.gateway.connections.closer.close(releaseShard, SessionKind.client, {
-      session,
-      grantedMs,
-      owner,
-    });
-  }
+  // Starting an operation.
 
-  /** Lets a shard drop the stored results that the client has received. If this fails, the next write does the same. */
-  private release({ session, releaseShard, releaseBelow }: RequestHeader): void {
-    const allowed = this.allowedReleases.get(releaseShard) ?? 0;
-    if (allowed === 0) return;
-    this.allowedReleases.set(releaseShard, allowed - 1);
-    const { gateway, scratch } = this.deps;
-    scratch.reset();
-    encodeAcknowledge(scratch, session, releaseBelow, []);
-    gateway.submit(internalClient(), Request.of(scratch.view(), this.deadline).toShard(releaseShard));
-  }
-
-  private waitForLease(): void {
-    this.leaseWait = 'waiting';
-    this.deps.scripts.functions.lease.wait(() => {
-      this.leaseWait = 'over';
-      if (this.phase === 'open') this.deps.turns.schedule(this);
-    });
-  }
-
-  /** Submits the current operation to its shard, or rejects it. */
   private runOperation(): void {
     const { reader, deps } = this;
-    const { scratch, gateway, outcome } = deps;
-    scratch.reset();
+    const operation = this.pending.add(reader, this.nowMs);
+    operation.context.reset(reader.header.traceParent, this.beginSpan());
+    operation.isUncounted = reader.kind === OperationKind.get && !isCountedGet(deps, reader);
     this.guard.beginChecks();
-    const span = (this.span = this.beginSpan());
-    this.knownId = '';
-    const call =
-      reader.kind === OperationKind.call ? new CommandCall(deps, this.guard, this, this.hasSameRoute) : null;
-    if (call !== null) {
-      call.hasWaited = this.leaseWait === 'over';
-      this.leaseWait = 'none';
+    const next = this.runner.prepare(operation, reader, this.leaseWait === 'over');
+    this.leaseWait = 'none';
+    if (typeof next !== 'string') return this.reject(operation, next);
+    switch (next) {
+      case 'submit':
+        return this.submit(operation);
+      case 'block':
+        return this.addBlocking(operation);
+      case 'reply':
+        this.replyAtOnce(operation, deps.outcome.valueEnd);
+        return this.flush();
+      case 'reroute':
+        return this.reroute(operation);
+      case 'awaitLease':
+        return this.waitForLease(operation);
     }
-    const ofShard =
-      call ??
-      (isShardKind(reader.kind)
-        ? new ShardOperation(reader.kind, deps, this.guard, this, this.hasSameRoute)
-        : null);
-    const unfit = this.rejection ?? (ofShard === null ? this.encodeOfKey() : this.encodeOfShard(ofShard));
-    const isLookupOnly = unfit !== null && this.rejection === null && isLookupDespite(unfit, reader);
-    if (isLookupOnly) this.encodeResolve();
-    const rejection =
-      (isLookupOnly ? null : unfit) ??
-      (call?.blocks === true ? this.blockingRejection() : null) ??
-      this.shardRejection(ofShard);
-    if (deps.trace.isOn && rejection !== NEEDS_LEASE) this.traceOperation(call);
-    if (rejection !== null) {
-      if (rejection === NEEDS_LEASE) return this.waitForLease();
-      const isRetried =
-        ERROR_REASONS[rejection.reason].retry !== 'never' || rejection.reason === 'SEVERAL_SHARDS';
-      if (isRetried) this.order.link(reader);
-      span?.endWithReply(rejection.reason);
-      outcome.reject(rejection);
-      this.replyAtOnce(call);
-      if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
-      return;
-    }
-    if (call?.localReply) {
-      span?.endWithReply(null);
-      this.guard.chargeReply(call.localReply.length);
-      outcome.succeed(false, call.localReply);
-      this.replyAtOnce(call);
-      return this.flush();
-    }
-    if (call?.isMisrouted === true) {
-      span?.endWithReply(null);
-      this.responses.result(reader.id, false, false, null, 0, 0, 0, call.keyAt, 0);
-      return deps.turns.schedule(this);
-    }
-    if (call !== null) span?.setKey(call.key);
-    if (reader.isResolve) this.encodeResolve();
-    let { shard } = reader;
-    let slot = 0;
-    const isAcrossShards = ofShard?.slot === ACROSS_SHARDS;
-    const isInSession = reader.sequence !== 0 && hasSession(scratch.buffer, 0);
-    const previous = isInSession ? this.order.link(reader) : 0;
-    if (previous !== 0) putPrevious(scratch.buffer, reader.sequence - previous);
-    if (isAcrossShards && !isInSession) shard = NO_SHARD;
-    else if (shard === 0) {
-      slot = ofShard?.slot ?? gateway.placements.slotOf(0, reader.bytes, reader.keyStart, reader.keyEnd);
-      shard = deps.directory.map().shardIdOfSlot(slot);
-    }
-    if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
-    this.lastShard = shard;
-    const waits = reader.header.waitsForLongRequests;
-    const mayBeLarge = reader.kind === OperationKind.get && reader.header.acceptsLargeValues;
-    const blocks = call?.blocks === true;
-    const operation = this.begin(ofShard, shard, blocks ? 0 : scratch.length);
-    const { token } = operation;
-    operation.valueKind = mayBeLarge ? ValueOf.largeRead : valueOfCommand(scratch.buffer);
-    operation.generation = blocks ? NO_GENERATION : this.blocking.onSubmitted();
-    const event = ofShard === null ? this.guard.sample(this, reader, reader.bytes) : null;
-    operation.audited = event === null ? (ofShard?.audited ?? NOT_AUDITED) : [event];
-    if (call === null && deps.slowLog.remembersKeys(this.nowMs))
-      operation.key = copyBytes(reader.bytes, reader.keyStart, reader.keyEnd);
-    operation.span = span;
-    if (blocks) return this.addBlocking(call, token);
-    const { order } = reader.header;
-    if (reader.isResolve && reader.header.requeueSequence !== 0) this.order.onLookup(token, 'requeue');
-    else if (reader.isResolve && order !== Order.loose) {
-      const isAcross = order === Order.strict && ofShard?.spansShards() === true;
-      this.order.onLookup(token, unfit ?? (isAcross ? SESSION_ACROSS_SHARDS : null));
-    }
-    if (isReportedGet(deps, reader)) markAsUncounted(scratch.buffer);
-    const isIndependent = reader.isIndependent && !isWriteOp(scratch.buffer[0] as number);
-    const request = deps.request.resetFrom(scratch, token, this.deadline);
-    const renewalMs = waits && reader.kind !== OperationKind.get ? askedMsOf(reader.header, Infinity) : 0;
-    request.until(this.deadlineMax, renewalMs);
-    const flags = this.readFlags + (isIndependent ? INDEPENDENT_READ : 0);
-    request.with(call === null ? flags : call.flagsOf(flags), span ?? this.requestSpan);
-    if (isAcrossShards) {
-      if (isInSession) request.withHome({ ...deps.sessionFields, shard });
-      return this.window.submit(this.separateClient(), request, NO_SHARD);
-    }
-    if (reader.shard === 0) request.toSlot(slot);
-    else request.toShard(shard);
-    if (order === Order.none) return this.window.submit(this.separateClient(), request, shard);
-    if (!isIndependent) return this.window.submit(this, request, shard);
-    this.independentReads ??= this.separateClient();
-    this.independentReads.queue.isShared ||= order === Order.strict;
-    this.window.submit(this.independentReads, request, shard, true);
+  }
+
+  private beginSpan(): Span | null {
+    const { tracer } = this.deps;
+    if (tracer === null || this.requestSpan !== undefined) return null;
+    const { kind, header, bytes, keyStart, keyEnd } = this.reader;
+    const span = tracer.beginRequest(
+      'grpc',
+      OPERATION_NAMES[kind],
+      header.traceParent,
+      this.guard.login.client.address,
+    );
+    if (!isShardKind(kind)) span?.setKey(bytes, keyStart, keyEnd);
+    return span;
+  }
+
+  admit({ call, isInSession }: RunningOperation): Rejection | null {
+    const rejection = call?.blocks === true ? this.blockingRejection() : null;
+    if (rejection === null && isInSession) this.cleanup.onWriteAllowed();
+    return rejection;
   }
 
   /** A client that confirms its pops can safely continue on another node. */
@@ -562,81 +412,91 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     return this.blocking.rejectionOf(id, header.confirmsPops, this.window.pops);
   }
 
-  /** Returns the record of the current operation. */
-  private begin(
-    ofShard: ShardOperation | CommandCall | null,
-    shard: number,
-    bytes: number,
-  ): PendingOperation {
-    const { reader, operations } = this;
-    const operation = this.unused.pop() ?? new PendingOperation(operations.length);
-    operations[operation.token] = operation;
-    operation.id = reader.id;
-    operation.kind = reader.kind;
-    operation.flags = resultFlags(reader);
-    operation.isUncounted = reader.kind === OperationKind.get && !isCountedGet(this.deps, reader);
-    operation.reportsWaiting = reader.header.waitsForLongRequests;
-    operation.traceParent = reader.header.traceParent;
-    operation.ofShard = ofShard;
-    operation.shard = shard;
-    operation.bytes = bytes;
-    operation.startedMs = this.nowMs;
-    this.pendingCount++;
-    this.commandBytes += bytes;
-    return operation;
+  private reject(operation: PendingOperation, rejection: Rejection): void {
+    const { reason } = rejection;
+    const isRetried = ERROR_REASONS[reason].retry !== 'never' || reason === 'SEVERAL_SHARDS';
+    if (isRetried) this.order.link(this.reader);
+    this.deps.outcome.reject(rejection);
+    this.replyAtOnce(operation, 0);
+    if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
   }
 
-  private end(operation: PendingOperation): void {
-    operation.audited = NOT_AUDITED;
-    operation.ofShard = operation.key = operation.span = null;
-    this.pendingCount--;
-    this.commandBytes -= operation.bytes;
-    this.unused.push(operation);
+  /** Tells the client which of the call's arguments is its first key. */
+  private reroute(operation: PendingOperation): void {
+    operation.context.span?.endWithReply(null);
+    this.responses.result(operation.id, false, false, null, 0, 0, 0, operation.call?.keyAt ?? 0, 0);
+    this.pending.remove(operation);
+    this.deps.turns.schedule(this);
   }
 
-  releaseTokens(): void {
-    this.operations = [];
-    this.unused = [];
-    this.pendingCount = this.commandBytes = 0;
+  /** The reader stays at the operation, which starts over afterward. */
+  private waitForLease(operation: PendingOperation): void {
+    this.pending.remove(operation);
+    this.leaseWait = 'waiting';
+    this.deps.scripts.functions.lease.wait(() => {
+      this.leaseWait = 'over';
+      if (this.phase === 'open') this.deps.turns.schedule(this);
+    });
   }
 
-  /** Responds to the current operation, which isn't submitted, with the current outcome. */
-  private replyAtOnce(call: CommandCall | null): void {
-    const operation = this.begin(call, NO_SHARD, 0);
-    operation.valueKind = ValueOf.read;
-    this.reply(operation, this.deps.outcome.failure === null ? '' : this.correlationId);
-    // Writing may have evicted this client.
-    if (this.pendingCount > 0) this.end(operation);
-  }
+  private submit(operation: PendingOperation): void {
+    const { reader, deps, runner, window } = this;
+    const { scratch } = deps;
+    const { kind, header } = reader;
+    const { token, shard } = operation;
+    const span = this.onAccepted(operation);
+    this.pending.countCommand(operation, scratch.length);
+    operation.generation = this.blocking.onSubmitted();
+    if (kind === OperationKind.get && header.acceptsLargeValues) operation.valueKind = ValueOf.largeRead;
+    if (reader.isResolve) this.onLookup(operation);
+    if (isReportedGet(deps, reader)) markAsUncounted(scratch.buffer);
+    // `requestOf` may take the buffer.
+    const isIndependent = reader.isIndependent && !isWriteOp(scratch.buffer[0] as number);
+    const request = runner.requestOf(operation, token, span, isIndependent ? INDEPENDENT_READ : 0);
+    if (header.waitsForLongRequests && kind !== OperationKind.get) request.renewalMs = runner.askedMs;
 
-  get linkOwner(): GatewayClient['linkOwner'] {
-    return this.guard.login.principal.permissions.linkOwner;
+    if (operation.slot === ACROSS_SHARDS) return window.submit(this.separateClient(), request, NO_SHARD);
+    if (header.order === Order.none) return window.submit(this.separateClient(), request, shard);
+    if (!isIndependent) return window.submit(this, request, shard);
+    this.independentReads ??= this.separateClient();
+    this.independentReads.queue.isShared ||= header.order === Order.strict;
+    window.submit(this.independentReads, request, shard, true);
   }
 
   /** The call starts in a later turn. */
-  private addBlocking(call: CommandCall, token: number): void {
-    const { deps, guard } = this;
-    const { id, header } = this.reader;
-    const command = deps.scratch.view();
-    const span = this.span ?? this.requestSpan ?? null;
+  private addBlocking(operation: PendingOperation): void {
+    const { deps } = this;
+    const { id, shard, header } = this.reader;
+    const span = this.onAccepted(operation);
+    operation.generation = NO_GENERATION;
     const ofCall = { mapVersion: header.mapVersion, shards: [], used: new Set<number>() };
-    const home = hasSession(command, 0)
-      ? { ...deps.sessionFields, shard: this.reader.shard, call: ofCall }
-      : undefined;
+    const home = operation.isInSession ? { ...deps.sessionFields, shard, call: ofCall } : undefined;
     if (home !== undefined) this.order.onBlockingCall(id, home);
-    const options = {
-      owner: this,
-      home,
-      guard,
-      call,
-      command,
-      token,
-      deadlineMs: askedMsOf(header, Infinity),
-      span,
-    };
-    this.window.expect(token, call.isWrite);
-    this.blocking.add(id, new BlockingCall(deps.blockingCalls, options), command.length, header.confirmsPops);
+    const call = this.runner.blockingCallOf(operation, operation.token, span, this, home);
+    this.blocking.add(id, call, deps.scratch.length, header.confirmsPops);
     deps.turns.schedule(this);
+  }
+
+  /** Call this for each operation that goes to a shard. Returns the span that the gateway adds its stages to. */
+  private onAccepted(operation: PendingOperation): Span | null {
+    const { reader, deps } = this;
+    const { shard, call, context } = operation;
+    const previous = operation.isInSession ? this.order.link(reader) : 0;
+    if (previous !== 0) putPrevious(deps.scratch.buffer, reader.sequence - previous);
+    if (shard !== this.lastShard && this.isLedElsewhere(shard)) this.forwardedShards.add(shard);
+    this.lastShard = shard;
+    if (call !== null) context.span?.setKey(call.key);
+    else if (deps.slowLog.remembersKeys(this.nowMs))
+      operation.key = copyBytes(reader.bytes, reader.keyStart, reader.keyEnd);
+    return context.span ?? this.requestSpan ?? null;
+  }
+
+  private onLookup({ token, ofShard, rejectionOfWrite }: PendingOperation): void {
+    const { order, requeueSequence } = this.reader.header;
+    if (requeueSequence !== 0) return this.order.onLookup(token, 'requeue');
+    if (order === Order.loose) return;
+    const isAcross = order === Order.strict && ofShard?.spansShards() === true;
+    this.order.onLookup(token, rejectionOfWrite ?? (isAcross ? SESSION_ACROSS_SHARDS : null));
   }
 
   /**
@@ -657,181 +517,87 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
     };
   }
 
-  /**
-   * Whether this node's shard map can be used to check that the operation's keys are all in one shard. If not, the
-   * shard makes that check.
-   */
-  private get hasSameRoute(): boolean {
-    const { shard, isResolve, header } = this.reader;
-    const { version, routingVersion } = this.deps.directory.map();
-    const isSameRouting = header.mapVersion >= routingVersion && header.mapVersion <= version;
-    return !isResolve && (shard === 0 || header.mapVersion === 0 || isSameRouting);
-  }
-
-  /** Returns why the encoded operation can't be sent to a shard, or null if it can. */
-  private shardRejection(operation: ShardOperation | CommandCall | null): Rejection | null {
-    const { shard, isResolve, sequence, header } = this.reader;
-    const { directory, scratch } = this.deps;
-    const isInSession = sequence !== 0 && scratch.length > 0 && hasSession(scratch.buffer, 0);
-    if (isInSession) this.allowedCloses++;
-    // A resolve request asks for the outcome of an earlier write, so it needs a shard and a session. The exception is a
-    // generic call that the client routed by the wrong key (`isMisrouted`). Such a call is never encoded or submitted,
-    // so its resolve request gets the same response as the original call did.
-    if (isResolve && scratch.length > 0 && (shard === 0 || !isInSession))
-      return shard === 0 || header.order === Order.loose ? NOTHING_TO_RESOLVE : READ_NOT_APPLIED;
-    if (shard === 0) return isInSession ? routingRejection(header, directory) : null;
-    const map = directory.map();
-    if (map.shard(shard) === null)
-      return isResolve && header.mapVersion <= map.version ? RETIRED_SHARD : UNKNOWN_SHARD;
-    // A shard detects an outdated client map from an operation's keys. An operation on the whole shard lists no keys,
-    // so check the map's version here.
-    const isOnAllKeys = !isResolve && operation instanceof ShardOperation && operation.isOnAllKeys;
-    return isOnAllKeys && header.mapVersion !== 0 && header.mapVersion < map.routingVersion ? OLD_MAP : null;
-  }
-
-  /**
-   * Replaces the encoded write with a request for its outcome, or to requeue what it took. The write was encoded first so
-   * that it goes through the usual checks, including ACLs. The outcome therefore reveals no more to the client than a retry would.
-   */
-  private encodeResolve(): void {
-    const { scratch } = this.deps;
-    const { session, requeueSequence } = this.reader.header;
-    scratch.reset();
-    beginCommand(scratch, requeueSequence === 0 ? Op.resolve : Op.requeue, HeaderFlag.session);
-    putSessionOf(this.deps, this.reader, this.guard.login.principal.owner);
-    // The shard runs this only if the session is the user's.
-    if (requeueSequence !== 0) appendRequeue(scratch, session, requeueSequence, REQUEUE_FOR_CLIENT);
-  }
-
-  private traceOperation(call: CommandCall | null): void {
-    const { kind, bytes, keyStart, keyEnd } = this.reader;
-    const key = isShardKind(kind) ? null : bytes.subarray(keyStart, keyEnd);
-    this.guard.traceCommand(this.deps.trace, call?.name ?? OPERATION_NAMES[kind], call?.key ?? key);
-  }
-
-  private beginSpan(): Span | null {
-    const { tracer } = this.deps;
-    if (tracer === null || this.requestSpan !== undefined) return null;
-    const { kind, header, bytes, keyStart, keyEnd } = this.reader;
-    const span = tracer.beginRequest(
-      'grpc',
-      OPERATION_NAMES[kind],
-      header.traceParent,
-      this.guard.login.client.address,
-    );
-    if (!isShardKind(kind)) span?.setKey(bytes, keyStart, keyEnd);
-    return span;
-  }
-
-  private encodeOfKey(): Rejection | null {
-    const { reader } = this;
-    return (
-      encodeWithSession(this.deps, reader, this.guard.login.principal.owner) ??
-      this.guard.admit(this, reader, reader.bytes, this.nowMs)
-    );
-  }
-
-  private encodeOfShard(operation: ShardOperation | CommandCall): Rejection | null {
-    const { reader } = this;
-    return encodeWithSession(this.deps, reader, this.guard.login.principal.owner, (headerFlags) =>
-      operation.encode(this.deps.scratch, reader, headerFlags, this.nowMs),
-    );
-  }
-
   private isLedElsewhere(shard: number): boolean {
     const { directory } = this.deps;
     const leader = shard < 0 ? 0 : directory.leaderOf(shard);
     return leader !== 0 && leader !== directory.nodeId;
   }
 
+  // Results.
+
   onUnblocked(token: number, wokenMs: MonoMs): void {
-    this.operationOf(token).startedMs = wokenMs;
+    this.pending.at(token).startedMs = wokenMs;
   }
 
   onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
-    if (this.phase === 'closed' || this.phase === 'ended') return;
+    if (this.hasEnded) return;
     const other = this.order.replacementOf(token, bytes, start);
     if (other === null) this.window.onResult(token, bytes, start, end);
     else this.window.onResult(token, other, 0, other.length);
   }
 
   encode(token: number, bytes: Uint8Array, start: number, end: number): void {
-    const operation = this.operationOf(token);
-    if (operation.ofShard === null)
-      this.deps.outcome.read(operation.kind, operation.flags, bytes, start, end);
-    else operation.ofShard.readResult(bytes, start, end);
-    this.finish(operation, end - start);
+    const operation = this.pending.at(token);
+    this.runner.readResult(operation, bytes, start, end);
+    this.complete(operation, end - start);
   }
 
-  /** Ends an operation with the current outcome (`deps.outcome`), which is `lastPart` of a long reply unless that is 0. */
-  private finish(operation: PendingOperation, resultBytes: number, lastPart = 0): void {
-    const { outcome } = this.deps;
-    const { token, id, generation, call, audited, span } = operation;
-    // Writing may evict this client, and the operation must not count as canceled then.
-    operation.audited = NOT_AUDITED;
-    operation.span = null;
-    this.guard.chargeReply(resultBytes);
-    if (audited.length > 0)
-      for (const event of audited) this.guard.record(event, outcome.failure ?? call?.error ?? null);
-    this.reply(operation, audited[0]?.correlationId ?? '', span, lastPart);
-    span?.endWithReply(outcome.failure ?? call?.error ?? null);
-    if (this.phase === 'closed' || this.phase === 'ended') return;
-    this.end(operation);
+  releaseTokens(): void {
+    this.pending.clear();
+  }
+
+  /** Ends an operation that isn't submitted with `deps.outcome`. */
+  private replyAtOnce(operation: PendingOperation, resultBytes: number): void {
+    operation.context.span?.endWithReply(this.deps.outcome.failure);
+    this.reply(operation, resultBytes, 0);
+    if (!this.hasEnded) this.pending.remove(operation);
+  }
+
+  /** Ends a submitted operation with `deps.outcome`, which is `lastPart` of a long reply unless that is 0. */
+  private complete(operation: PendingOperation, resultBytes: number, lastPart = 0): void {
+    const { token, id, generation } = operation;
+    const error = this.reply(operation, resultBytes, lastPart);
+    operation.context.span?.endWithReply(error);
+    if (this.hasEnded) return;
+    this.pending.remove(operation);
     const confirms = generation === NO_GENERATION && this.blocking.onEncoded(id);
     if (generation !== NO_GENERATION) this.blocking.onFinished(generation);
     const { pops } = this.window;
-    if (outcome.failure !== null) pops?.onFailed(token);
+    if (this.deps.outcome.failure !== null) pops?.onFailed(token);
     else if (confirms) pops?.onEncodedToConfirm(token, id);
     else pops?.onEncoded(token);
     if (this.responses.byteLength > RESPONSE_BYTES_FLUSH) this.flush();
   }
 
-  /** Adds the current outcome (`deps.outcome`) to the response. `knownId` is the correlation ID, or empty. */
-  private reply(operation: PendingOperation, knownId: string, span: Span | null = null, lastPart = 0): void {
-    const { id, kind, shard, call, valueKind: of } = operation;
+  /** Adds `deps.outcome` to the response, and returns the result of `OperationRunner.finish`. The stream may end meanwhile. */
+  private reply(operation: PendingOperation, resultBytes: number, lastPart: number): ErrorReason | null {
+    const { id, kind, shard } = operation;
     const { deps, responses } = this;
     const { outcome } = deps;
-    const valueBytes = outcome.valueEnd - outcome.valueStart;
+    // Writing may evict this client. `drop` would then audit a running operation as abandoned, and `finish` once more.
+    operation.stage = 'replying';
     // Send a large value by itself, because two may not fit in a message.
-    if (valueBytes > RESPONSE_BYTES_FLUSH) this.flush();
-    if (valueBytes > 0) {
-      const rejection = lastPart > 0 ? null : checkValue(deps.limits, this.guard.output, of, valueBytes);
-      if (rejection !== null) outcome.reject(rejection);
-      else if (of === ValueOf.sessionWrite)
-        this.allowedReleases.set(shard, Math.min(6, (this.allowedReleases.get(shard) ?? 0) + 1));
-    }
+    if (outcome.valueEnd - outcome.valueStart > RESPONSE_BYTES_FLUSH) this.flush();
+    const isStored = operation.valueKind === ValueOf.sessionWrite;
+    if (lastPart > 0) operation.valueKind = null;
+    const error = this.runner.finish(operation, resultBytes, deps.clock.monoMs());
+    if (isStored && outcome.valueEnd > outcome.valueStart) this.cleanup.onValueStored(shard);
     if (isShardKind(kind) && outcome.bytes !== null)
       responses.resultOfShard(id, kind, outcome.applied, outcome.bytes, lastPart);
     else deps.encoder.writeOutcome(responses, id, outcome, shard);
-    if (outcome.failure !== null) {
-      if (call === null) deps.limitHits.onError(outcome.message, OPERATION_NAMES[kind]);
-      else call.countLimitHit(outcome.message);
-      const correlationId = knownId || this.idFor(span?.traceParent ?? operation.traceParent);
-      deps.logFailure(CALL, outcome.failure, correlationId);
-    }
-    const durationMs = deps.clock.monoMs() - operation.startedMs;
-    if (operation.isUncounted) deps.metrics.repliedUncounted(outcome.failure, durationMs);
-    else if (call === null) deps.metrics.replied(kind, outcome.failure, outcome.found, durationMs);
-    else deps.metrics.completedCall(call, outcome.failure ?? call.error, durationMs);
-    if (deps.slowLog.isSlow(durationMs))
-      deps.slowLog.onSlowOperation(
-        call?.name ?? OPERATION_NAMES[kind],
-        call?.key ?? operation.key,
-        durationMs,
-        this.guard.login,
-      );
-    if (this.phase === 'open' || this.phase === 'stopping') deps.turns.schedule(this);
+    if (!this.hasEnded) deps.turns.schedule(this);
+    return error;
   }
 
   // Long replies.
 
   acceptsSlices(token: number, tag: number): boolean {
-    const { ofShard } = this.operationOf(token);
+    const { ofShard } = this.pending.at(token);
     return ofShard?.acceptsParts === true && ofShard.mayHaveResult(tag);
   }
 
   encodeLong(token: number, result: ByteReader): ReplyInParts {
-    const { id, kind, call, ofShard } = this.operationOf(token);
+    const { id, kind, call, ofShard } = this.pending.at(token);
     this.responses.resultOfShard(id, kind, false, EMPTY_BYTES, 0, true);
     this.wake();
     return call === null
@@ -860,13 +626,13 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
       return this.endParts(reply);
     }
     window.onSlice(token);
-    const { id, kind } = this.operationOf(token);
+    const { id, kind } = this.pending.at(token);
     responses.resultOfShard(id, kind, isWrite, part, reply.partCount, true);
   }
 
   private cancelParts(id: number): void {
     const reply = [...this.window.longReplies()].find(
-      ({ token }) => this.window.pops?.has(token) === true && this.operationOf(token).id === id,
+      ({ token }) => this.window.pops?.has(token) === true && this.pending.at(token).id === id,
     );
     if (reply !== undefined) this.failParts(reply, POP_CANCELED);
   }
@@ -879,7 +645,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   /** Ends a long reply with the current outcome. */
   private endParts(reply: ReplyInParts): void {
     this.window.endLong(reply.token);
-    this.finish(this.operationOf(reply.token), reply.resultBytes, reply.partCount);
+    this.complete(this.pending.at(reply.token), reply.resultBytes, reply.partCount);
   }
 
   // What the window knows of the output.
@@ -901,8 +667,8 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   }
 
   onWaiting(token: number, why: Waiting): void {
-    if (why === 'busy' && this.operationOf(token).reportsWaiting && !this.flow.isFull) {
-      this.responses.waiting(this.operationOf(token).id);
+    if (why === 'busy' && this.pending.at(token).reportsWaiting && !this.flow.isFull) {
+      this.responses.waiting(this.pending.at(token).id);
       return this.wake();
     }
     const nowMs = this.deps.clock.monoMs();
@@ -919,7 +685,7 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
   // Output.
 
   private flush(): void {
-    if (this.phase === 'closed' || this.phase === 'ended') return;
+    if (this.hasEnded) return;
     if (this.responses.count === 0 && !this.wantsSession && !this.wantsHeartbeat) return;
     const { deps, responses } = this;
     const { directory } = deps;
@@ -942,58 +708,26 @@ export class Pipeline implements MessageStreamHandler, GatewayClient, BlockingCa
 
   /** Ends the stream with an error. The client can't know the outcome of the pending operations. */
   private fail(reason: ErrorReason, message: string): void {
-    assert(this.phase === 'open' || this.phase === 'stopping', 'the stream has already ended');
+    assert(!this.hasEnded, 'the stream has already ended');
     this.phase = 'ended';
-    this.deps.logFailure(CALL, reason, this.idFor(this.stream.traceParent));
+    this.deps.logFailure(CALL, reason, this.correlationIdOf(this.stream.traceParent));
     this.stream.end(this.deps.encoder.callFailure(reason, message));
     this.drop();
   }
 
   private drop(): void {
-    for (const { audited, span } of this.operations) {
-      for (const event of audited) this.guard.record(event, 'OUTCOME_UNKNOWN');
-      span?.end('CANCELLED');
+    for (const operation of this.pending.running()) {
+      this.runner.abandon(operation);
+      operation.context.span?.end('CANCELLED');
     }
     this.guard.streams.delete(this.onLoginEnded);
     this.deps.gateway.forget(this);
     this.blocking.close();
     this.window.close();
-    this.releaseTokens();
+    this.pending.clear();
     this.inbox = [];
     this.isInMessage = false;
     this.forwardedShards.clear();
     this.responses.begin();
-  }
-}
-
-/** The record is reused, so that an operation needs no object. */
-class PendingOperation {
-  id = 0;
-  kind: OperationKind = OperationKind.none;
-  /** Its `ResultFlag`s. */
-  flags = 0;
-  valueKind: ValueOf = ValueOf.read;
-  reportsWaiting = false;
-  /** It is a get that is left out of the hit rate. */
-  isUncounted = false;
-  /** `NO_SHARD` if it spans several shards, or the shard map wasn't known. */
-  shard = NO_SHARD;
-  /** The size of its command. */
-  bytes = 0;
-  startedMs: MonoMs = 0;
-  generation = 0;
-  /** Set for a transaction, scan, clear or generic call. */
-  ofShard: ShardOperation | CommandCall | null = null;
-  /** What the audit trail records once it has its result. */
-  audited = NOT_AUDITED;
-  /** It is kept only while the slow log needs it. */
-  key: Uint8Array | null = null;
-  span: Span | null = null;
-  traceParent = '';
-
-  constructor(readonly token: number) {}
-
-  get call(): CommandCall | null {
-    return this.ofShard instanceof CommandCall ? this.ofShard : null;
   }
 }

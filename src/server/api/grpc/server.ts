@@ -47,7 +47,8 @@ import { OperationOutcome, OutcomeEncoder } from './operation-outcome.js';
 import type { Rejection } from './operation.js';
 import { Pipeline, type PipelineDeps } from './pipeline.js';
 import { ShardMapCalls } from './shard-map-calls.js';
-import { SingleCall, type Reply } from './single-call.js';
+import { SingleCall } from './single-call.js';
+import type { Reply, UnaryCall } from './unary-call.js';
 import { Watches, type WatchesDeps } from './watches.js';
 
 export interface CacheServerDeps {
@@ -121,7 +122,7 @@ class Server implements CacheServer, PipelineDeps {
   scratch = new ByteWriter(1024);
   readonly request = new Request();
 
-  private readonly calls = new InFlightMap<object, SingleCall | BatchCall>();
+  private readonly calls = new InFlightMap<object, UnaryCall>();
   private readonly pipelines = new Set<Pipeline>();
   private readonly largeCalls: LargeCalls;
   private readonly maps: ShardMapCalls;
@@ -229,12 +230,12 @@ class Server implements CacheServer, PipelineDeps {
       reply(null, UNARY_RESPONSES.OpenSession.encode(this.grantSession()));
       return ignore;
     }
-    const onOver = (ended: SingleCall | BatchCall): void => void this.calls.delete(ended);
+    const onOver = (ended: UnaryCall): void => void this.calls.delete(ended);
+    const options = { guard, traceParent, reply, onOver };
     const call =
       method === 'BatchGet' || method === 'BatchWrite'
-        ? new BatchCall(this, guard, method, reply, onOver)
-        : new SingleCall(this, guard, method, reply, onOver);
-    call.traceParent = traceParent;
+        ? new BatchCall(this, method, options)
+        : new SingleCall(this, method, options);
     this.calls.set(call, call);
     guard.beginChecks();
     try {
@@ -242,7 +243,7 @@ class Server implements CacheServer, PipelineDeps {
     } catch (error) {
       this.calls.delete(call);
       if (!(error instanceof MalformedMessage)) throw error;
-      this.logFailure(method, 'INVALID_ARGUMENT', call.correlationId);
+      this.logFailure(method, 'INVALID_ARGUMENT', call.context.correlationId);
       reply(this.encoder.callFailure('INVALID_ARGUMENT', `malformed request: ${error.message}`), null);
       return ignore;
     }

@@ -10,6 +10,7 @@ import { readRequeueResult } from '../../../shard/kv/index.js';
 import { KvError, putFailed, SEQUENCE_MAX, SessionKind, Tag } from '../../../shard/protocol/index.js';
 import { STREAM_BLOCKING_CALLS_MAX } from './limits.js';
 import { SESSION_ACROSS_SHARDS, type Rejection } from './operation.js';
+import type { OperationRequest } from './unary-operation.js';
 
 const NOT_APPLIED = Uint8Array.of(Tag.error, KvError.notApplied);
 const INCOMPLETE = Uint8Array.of(Tag.error, KvError.replyDropped);
@@ -111,7 +112,7 @@ function failureOf({ reason, message }: Rejection): Uint8Array {
  * Whether the operation is a `resolve` that goes to its shard although this node rejects the write. The node that got the
  * write may have had other limits or permissions.
  */
-export function isLookupDespite({ reason }: Rejection, op: PipelineRequestReader): boolean {
+export function isLookupDespite({ reason }: Rejection, op: OperationRequest): boolean {
   const { header, sequence } = op;
   const isInSession =
     header.session !== 0 && sequence !== 0 && op.lowestPending <= sequence && sequence <= SEQUENCE_MAX;

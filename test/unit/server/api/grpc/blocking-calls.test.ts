@@ -5,7 +5,12 @@
 import { describe, expect, it } from 'vitest';
 import { OPEN_DEFAULT_USER } from '../../../../../src/server/access/user-table.js';
 import { STREAM_BLOCKING_CALLS_MAX } from '../../../../../src/server/api/grpc/limits.js';
-import { ByteWriter, decodeUtf8, EMPTY_BYTES } from '../../../../../src/foundation/base/index.js';
+import {
+  ByteWriter,
+  decodeUtf8,
+  EMPTY_BYTES,
+  traceParentFor,
+} from '../../../../../src/foundation/base/index.js';
 import { WireReader } from '../../../../../src/foundation/base/protobuf/index.js';
 import { blockingCommandOf } from '../../../../../src/client/blocking/blocking-commands.js';
 import { keyIndexesOf, listsAllKeys } from '../../../../../src/client/keys/command-keys.js';
@@ -273,6 +278,17 @@ describe('a stream', () => {
     h.settle();
     h.ask(stream, ['GET k'], {}, 5);
     expect(resultsOf(stream).sort()).toEqual(['1: 1', '2: q x', '4: OK', '5: v']);
+  });
+
+  it('Q3 records a denial after a wait under the ID of the blocking call, not of a later operation', () => {
+    const h = new Harness();
+    const stream = h.open();
+    const id = 'a'.repeat(32);
+    h.ask(stream, ['BLPOP q 0'], { traceParent: traceParentFor(id) });
+    h.access.setTable({ users: [{ ...OPEN_DEFAULT_USER, rules: ['~*', '+@all', '-blpop'] }], roles: [] });
+    h.ask(stream, ['RPUSH q x'], { traceParent: traceParentFor('b'.repeat(32)) }, 2);
+    expect(h.auditFiles.lines.access).toMatchObject([{ result: 'PERMISSION_DENIED', correlationId: id }]);
+    expect(h.log).toMatchObject([{ correlationId: id }]);
   });
 
   it.each([true, false])('keeps an element only if its result is written: %s', (isWritten) => {
