@@ -53,9 +53,9 @@ export const COMPARISON_MUTANTS: readonly Mutant[] = [
     name: 'large-reply-moves-connection',
     rule: "a large reply doesn't close a resumable connection",
     arena,
-    file: 'src/server/api/resp/connection/command-runner.ts',
-    find: '!this.client.resumable.onResult(bytes, start)',
-    replace: '(!this.client.resumable.onResult(bytes, start) || end - start > 5000)',
+    file: 'src/server/api/resp/connection/result-handler.ts',
+    find: '!resumable.onResult(bytes, start)',
+    replace: '(!resumable.onResult(bytes, start) || end - start > 5000)',
   },
   {
     name: 'unread-reply-fails-own-user',

@@ -510,9 +510,9 @@ const FEATURE_MUTANTS: readonly Mutant[] = [
     name: 'read-before-tracking',
     rule: 'a read waits until the CLIENT TRACKING before it has taken effect',
     arena: { kind: 'features', scenario: 'trackingBegins' },
-    file: 'src/server/api/resp/connection/command-runner.ts',
-    find: '(mayBlock || client.tracking?.isReady === false)',
-    replace: 'mayBlock',
+    file: 'src/server/api/resp/connection/stages/ordering.ts',
+    find: 'context.client.tracking?.isReady === false',
+    replace: 'false',
   },
   {
     name: 'blocked-read-at-follower',

@@ -50,7 +50,7 @@ import type { PushReceiver, Subscriptions } from './pubsub/subscriptions.js';
 import type { Tracking } from './pubsub/tracking.js';
 import type { ListenerRouting } from './listener-routing.js';
 import type { MarkerKeeper } from './transactions/watched-keys.js';
-import type { ResumePosition } from './resumable.js';
+import { shapeOfCommand, UNREPLAYABLE_SHAPE, type ResumePosition } from './resumable.js';
 
 /** Changes a connection's user. */
 export interface ConnectionLogin {
@@ -157,8 +157,8 @@ export interface CommandContext {
   sharesScript?(slot: Slot, script: Script): boolean;
   /** Runs the commands that were queued since MULTI, and sends their replies. */
   runTransaction(): void;
-  /** Returns an error text if the user may not run this command, and otherwise ''. Not available in a transaction. */
-  denialOf?(command: Command, args: Arguments): string;
+  /** Returns an error text if the user may not run this command, and otherwise null. Not available in a transaction. */
+  denialOf?(command: Command, args: Arguments): string | null;
   /** Sets `ClientState.resumable`. Not available in a transaction. */
   makeResumable?(position: ResumePosition, session: ConnectionSession | null): void;
   /** Starts sending all clients' commands to this client. */
@@ -312,6 +312,8 @@ export class CommandSpec {
   readonly access: ShardAccess;
   readonly cache: CacheUse;
   readonly returnsValues: boolean;
+  /** See `Request.shape`. Reads such as MEMORY USAGE get no stored reply, because their results may differ between replicas. */
+  readonly shape: number;
   /** The supported subcommands. */
   readonly subcommands: readonly Command[];
 
@@ -334,6 +336,8 @@ export class CommandSpec {
     else this.access = usesShards ? ShardAccess.once : ShardAccess.none;
     this.cache = definition?.metric ?? 'none';
     this.returnsValues = definition?.returnsValues ?? node?.returnsValues ?? false;
+    const mayHaveStoredReply = this.isWrite || this.returnsValues || this.access === ShardAccess.repeatable;
+    this.shape = mayHaveStoredReply ? shapeOfCommand(command) : UNREPLAYABLE_SHAPE;
     this.subcommands = subcommands.filter((each) => each.id !== 0 || this.functionOf(each) !== undefined);
   }
 

@@ -19,12 +19,10 @@ import {
 } from '../../../shard/kv/index.js';
 import { countKeys, noSuchCommandText, unknownCommandText } from '../command-checks.js';
 import type { ClientState } from './client-state.js';
-import { ShardAccess, type CommandContext, type CommandSpec } from './command-context.js';
+import type { CommandContext, CommandSpec } from './command-context.js';
 import { AllShardsCommand } from './scans/all-shards-command.js';
 import { callsFunction } from '../script-calls.js';
 
-/** The error for a MONITOR client that accesses keys. It says "Replica" because Redis treats such a client like one. */
-const IS_MONITOR = "ERR Replica can't interact with the keyspace";
 const NOT_IN_TRANSACTION = 'ERR Command not allowed inside a transaction';
 /** FUNCTION is a late command (transactions/late-commands.ts), so the call would use the old libraries. */
 const CALL_AFTER_CHANGE =
@@ -48,11 +46,6 @@ const UNREPEATABLE: ReadonlySet<string> = new Set([
   'shutdown',
 ]);
 
-/** Returns an error text if the client is a monitor and may not run the command. It precedes all other errors. */
-export function monitorErrorOf(spec: CommandSpec, client: ClientState): string {
-  return client.isMonitor && spec.access !== ShardAccess.none && !spec.node?.runsCommands ? IS_MONITOR : '';
-}
-
 /** The error for a command that the listener doesn't have. In a transaction, Redis rejects SHUTDOWN too. */
 export function unknownErrorOf({ args, client, routing }: CommandContext): string {
   if (routing.mode === 'sentinel' || isWord(args, 0, 'sentinel')) return noSuchCommandText(args);
@@ -61,13 +54,13 @@ export function unknownErrorOf({ args, client, routing }: CommandContext): strin
     : unknownCommandText(args);
 }
 
-/** Implements `CommandCaller.contextErrorOf`. `command` is `spec.command` or one of its subcommands. */
+/** Why the connection's state doesn't allow the command, or null. `command` is `spec.command` or one of its subcommands. */
 export function contextErrorOf(
   spec: CommandSpec,
   command: Command,
   args: Arguments,
   { client, routing }: Pick<CommandContext, 'client' | 'routing'>,
-): string {
+): string | null {
   if (client.transaction.isOpen && (spec.flags.includes('no_multi') || isLogin(spec, args)))
     return NOT_IN_TRANSACTION;
   if (client.transaction.changesFunctions && callsFunction(command)) return CALL_AFTER_CHANGE;
@@ -75,15 +68,15 @@ export function contextErrorOf(
     return routing.mode === 'sentinel'
       ? `ERR command '${command.name}' isn't available on a Sentinel listener; use the node's other ports`
       : notServedText(command.name);
-  return client.subscriptions === null ? '' : subscriberRejectionOf(spec, command, client);
+  return client.subscriptions === null ? null : subscriberRejectionOf(spec, command, client);
 }
 
 /**
  * A RESP2 subscriber can't distinguish replies from messages, so it may only run commands whose replies look like
  * messages.
  */
-function subscriberRejectionOf({ node }: CommandSpec, { name }: Command, client: ClientState): string {
-  if (node?.runsWhenSubscribed === true || !client.isSubscriber) return '';
+function subscriberRejectionOf({ node }: CommandSpec, { name }: Command, client: ClientState): string | null {
+  if (node?.runsWhenSubscribed === true || !client.isSubscriber) return null;
   return (
     `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET ` +
     'are allowed in this context'

@@ -91,10 +91,10 @@ export class ListenerRouting {
   }
 
   /**
-   * Returns the error with which a `moved` listener redirects a client, or '' if the command may run here. `anyReplica`
+   * Returns the error with which a `moved` listener redirects a client, or null if the command may run here. `anyReplica`
    * means that the command is a read that a local follower may serve.
    */
-  redirectOf(command: Command, args: Arguments, database: number, anyReplica: boolean): string {
+  redirectOf(command: Command, args: Arguments, database: number, anyReplica: boolean): string | null {
     const { directory } = this;
     const { placements } = this.gateway;
     const { keySpecs, keys, categories } = command;
@@ -118,17 +118,17 @@ export class ListenerRouting {
     }
     // Don't redirect if a placement rule, rather than the key's hash, chose the slot. The client would compute the
     // key's ordinary hash slot, and so would come back here after a MOVED. Let the gateway forward the command instead.
-    if (slot < 0 || isPlaced) return '';
+    if (slot < 0 || isPlaced) return null;
     const shard = directory.map().shardIdOfSlot(slot);
     if (shard < 0) return SLOT_DOWN_TEXT;
     const leader = directory.leaderOf(shard);
-    if (leader === 0 || leader === directory.nodeId) return '';
-    if (anyReplica && directory.servesAnyReads(shard)) return '';
+    if (leader === 0 || leader === directory.nodeId) return null;
+    if (anyReplica && directory.servesAnyReads(shard)) return null;
     // As in Redis, a replica serves subscribers of shard channels. Not every client follows a redirect on a subscriber's connection.
-    if (command.name.endsWith('subscribe') && followedShards(directory).includes(shard)) return '';
+    if (command.name.endsWith('subscribe') && followedShards(directory).includes(shard)) return null;
     // Don't redirect if the slot has just moved. The new leader may not have the new map yet, and would send the client
     // back.
-    if (this.hasJustMoved(slot, shard)) return '';
+    if (this.hasJustMoved(slot, shard)) return null;
     const address = respAddressOf(directory, leader, 'moved');
     return address === null ? SLOT_DOWN_TEXT : `MOVED ${slot} ${address.host}:${address.port}`;
   }

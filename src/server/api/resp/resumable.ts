@@ -17,7 +17,14 @@ import {
   type ConnectionSession,
   type Request,
 } from '../../gateway/port.js';
-import { CONNECTION_WINDOW, isWriteOp, KvError, Outcome, Tag } from '../../../shard/protocol/index.js';
+import {
+  CONNECTION_WINDOW,
+  isWriteOp,
+  KvError,
+  kvErrorText,
+  Outcome,
+  Tag,
+} from '../../../shard/protocol/index.js';
 import type { Command } from '../../../shard/kv/index.js';
 import type { CancelTimer, Clock, Timers } from '../../../foundation/ports/index.js';
 import type { NodeHealth } from './discovery/node-health.js';
@@ -31,6 +38,9 @@ const REPLAYED_BYTES_MAX = 256 * 1024;
  * commands time out.
  */
 export const FAILOVER_GRACE_MS = 3000;
+
+/** The error for a command that has run, but whose stored reply can't be used. */
+export const REPLY_DROPPED_TEXT = kvErrorText(KvError.replyDropped, 'exec');
 
 /** See `ConnectionTag.shape`. A command's shape is its ID plus 1. */
 const FIRST_TRANSACTION_SHAPE = 2 ** 17;

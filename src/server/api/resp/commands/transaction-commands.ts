@@ -205,8 +205,8 @@ export function restoreWatch(c: CommandContext): void {
   const keys = parseStamps(new ByteReader(args.bytes, args.start(2), args.end(2)), server);
   const names = new ByteWriter();
   for (const { key } of keys) putValue(names, key);
-  const denial = c.denialOf?.(WATCH, new EncodedArguments().read(names.buffer, 0, names.length)) ?? '';
-  if (denial !== '') reject(denial);
+  const denial = c.denialOf?.(WATCH, new EncodedArguments().read(names.buffer, 0, names.length)) ?? null;
+  if (denial !== null) reject(denial);
   const watched = (transaction.watched ??= new WatchedKeys(c));
   if (keys.reduce((bytes, { key }) => bytes + key.length, watched.size) > WATCHED_BYTES_MAX)
     reject(`ERR a connection may watch at most ${WATCHED_BYTES_MAX} bytes of keys`);

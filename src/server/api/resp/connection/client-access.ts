@@ -108,7 +108,7 @@ export class ClientAccess implements Client, ConnectionLogin {
     this.audit.close();
   }
 
-  /** Whether the command needs `rejectionOf` and `admit`. */
+  /** Whether the command needs the checks of `denialOf` and `admit`. */
   isNeededFor(command: Command): boolean {
     return (
       this.login === null ||
@@ -118,13 +118,17 @@ export class ClientAccess implements Client, ConnectionLogin {
     );
   }
 
-  /** Returns the error if the user may not run the command, and otherwise ''. */
-  rejectionOf(command: Command, args: Arguments): string {
-    if (this.isOff) return args.count > ANONYMOUS_ARGUMENTS_MAX ? TOO_MANY_ARGUMENTS : '';
-    if (this.login === null) return command.needsLogin ? this.rejection : '';
+  /** Returns the error if the user may not run the command, and otherwise null. */
+  denialOf(command: Command, args: Arguments): string | null {
+    return this.isNeededFor(command) ? this.checkPermissions(command, args) : null;
+  }
+
+  private checkPermissions(command: Command, args: Arguments): string | null {
+    if (this.isOff) return args.count > ANONYMOUS_ARGUMENTS_MAX ? TOO_MANY_ARGUMENTS : null;
+    if (this.login === null) return command.needsLogin ? this.rejection : null;
     const { name: user, permissions } = this.login.principal;
     const verdict = command.check(permissions, args);
-    if (verdict === Verdict.allowed) return '';
+    if (verdict === Verdict.allowed) return null;
     if (verdict === Verdict.tooMuchWork) return ACL_TOO_MUCH_WORK;
     const details = verdict > 0 ? [keyDetailOf(command, args, verdict)] : [];
     const { rejections, audit, correlationIds } = this.deps.access;
@@ -146,17 +150,20 @@ export class ClientAccess implements Client, ConnectionLogin {
   }
 
   /** Call this once, just before an allowed command runs or is queued. Returns the error if a quota is exhausted. */
-  admit(command: Command, args: RespParser, nowMs: MonoMs): string {
+  admit(command: Command, args: RespParser, nowMs: MonoMs): string | null {
     const { login } = this;
-    if (login === null) return '';
+    if (login === null) return null;
     if (login.principal.user.bytesPerSecondMax > 0) this.chargedUser = login.principal;
     const isFree = !command.needsLogin || EXEMPT_FROM_QUOTAS.has(command.name);
     // Only a transaction's first command can be rejected. Otherwise one that is larger than the quota could never run.
     const mayOverdraw = this.owner.client.transaction.queuedCount > 0;
     const problem = isFree ? '' : login.principal.chargeRequest(args.argumentBytes, nowMs, mayOverdraw);
-    if (problem === '') this.audit.begin(login, command, args);
-    else this.deps.access.rejections.quota.inc();
-    return problem && `TRYAGAIN ${problem}; nothing was applied`;
+    if (problem === '') {
+      this.audit.begin(login, command, args);
+      return null;
+    }
+    this.deps.access.rejections.quota.inc();
+    return `TRYAGAIN ${problem}; nothing was applied`;
   }
 
   /** Records who sent a deleting command that was admitted. */

@@ -36,7 +36,7 @@ const REMEMBERED_MAX = 1_000;
 
 export interface ObserverDeps {
   readonly server: Pick<CommandServer, 'statistics' | 'monitors' | 'commands' | 'limitHits'>;
-  readonly runner: { readonly lastCommand: string };
+  readonly responder: { readonly spec: CommandSpec | undefined };
   readonly audit: CommandAudit;
   /** A Sentinel client's commands appear neither in MONITOR nor in the slow log. */
   readonly isSentinel: boolean;
@@ -87,11 +87,11 @@ export class CommandObserver implements ReplyListener {
   }
 
   onError(sequence: number | null, command: string | null, reply: Uint8Array): void {
-    const { server, runner } = this.deps;
+    const { server, responder } = this.deps;
     const text = decodeUtf8(reply, 0, Math.min(reply.length, ERROR_HEAD_LENGTH));
     const script = sequence === null ? undefined : this.scripts?.get(sequence);
     server.limitHits.failures.onReply(text);
-    server.limitHits.onError(text, command ?? runner.lastCommand, script);
+    server.limitHits.onError(text, command ?? responder.spec?.name ?? 'NULL', script);
   }
 
   onReply(sequence: number | null, bytes: Uint8Array, start: number): void {

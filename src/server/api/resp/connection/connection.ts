@@ -24,12 +24,9 @@ import type { BlockingRequest, UndeliveredPops } from '../../../gateway/port.js'
 import type { ByteStream, ClientHolder, StreamHandler } from '../../../../foundation/ports/index.js';
 import { StreamFlowControl, type OutputLimits, type TurnTaker } from '../../stream-flow-control.js';
 import { BEHIND_BLOCKED_BYTES_MAX } from '../limits.js';
-import {
-  CommandRunner,
-  type CommandRunnerDeps,
-  type CommandSource,
-  type Listener,
-} from './command-runner.js';
+import { CommandRunner } from './command-runner.js';
+import { ConnectionContext } from './connection-context.js';
+import type { CommandSource, Listener, RunnerDeps } from './runner-deps.js';
 import { clientIdOf, type ClientConnection, type ClientState } from '../client-state.js';
 import type { PushReceiver } from '../pubsub/subscriptions.js';
 import { Parsed, RespParser, type ParserLimits } from './parser.js';
@@ -42,8 +39,8 @@ const NO_MEMORY =
 const NEEDS_LOGIN = 'NOAUTH Authentication required before a command of this length.';
 
 /** What a connection needs from its server. */
-export interface ConnectionDeps extends CommandRunnerDeps {
-  readonly limits: CommandRunnerDeps['limits'] & ParserLimits & OutputLimits;
+export interface ConnectionDeps extends RunnerDeps {
+  readonly limits: RunnerDeps['limits'] & ParserLimits & OutputLimits;
   /**
    * Called when the client reads too slowly. The server must then call `isStillSlow` periodically until it returns
    * false.
@@ -98,6 +95,7 @@ export class Connection
    */
   private mayHoldReplies = false;
   private readonly parser: RespParser;
+  private readonly context: ConnectionContext;
   private readonly runner: CommandRunner;
   private readonly flow: StreamFlowControl;
   private readonly account: MemoryAccount;
@@ -129,7 +127,8 @@ export class Connection
     const { limits, turns, gateway, clock } = deps;
     this.id = clientIdOf(deps.directory.nodeId, stream.id);
     this.parser = new RespParser(limits);
-    this.runner = new CommandRunner(deps, listener, this.parser, this);
+    this.context = new ConnectionContext(deps, listener, this.parser, this);
+    this.runner = new CommandRunner(this.context);
     this.flow = new StreamFlowControl({ stream, owner: this, turns, gateway, clock }, limits);
     this.account = gateway.accountOf(this);
     this.connectedMs = clock.monoMs();
@@ -150,7 +149,7 @@ export class Connection
   }
 
   get activeMs(): MonoMs {
-    return Math.max(this.runner.nowMs, this.runner.progressMs);
+    return Math.max(this.context.nowMs, this.context.results.progressMs);
   }
 
   get lastCommand(): string {
@@ -174,7 +173,7 @@ export class Connection
   }
 
   get waitsForPause(): boolean {
-    return this.runner.waitsForPause;
+    return this.context.wait.reason === 'pause';
   }
 
   get isFinished(): boolean {
@@ -182,23 +181,23 @@ export class Connection
   }
 
   get client(): ClientState {
-    return this.runner.client;
+    return this.context.client;
   }
 
   get blocking(): BlockingRequest | null {
-    return this.runner.queue.blocking;
+    return this.context.queue.blocking;
   }
 
   get receiver(): PushReceiver {
-    return this.runner;
+    return this.context.receiver;
   }
 
   get pendingCount(): number {
-    return this.runner.replies.count;
+    return this.context.replies.count;
   }
 
   get unsentBytes(): number {
-    return this.flow.unsentBytes(this.runner.replies.keptBytes);
+    return this.flow.unsentBytes(this.context.replies.keptBytes);
   }
 
   // Stream events.
@@ -208,7 +207,7 @@ export class Connection
     this.deps.metrics.bytesIn.inc(bytes.length);
     this.deps.metrics.reads++;
     this.receivedBytes += bytes.length;
-    const { replies, queue } = this.runner;
+    const { replies, queue } = this.context;
     replies.followLimit(this.flow.heldBytes(0));
     const wasIdle = replies.count === 0 && replies.output.length === 0;
     this.parser.push(bytes);
@@ -220,34 +219,34 @@ export class Connection
   }
 
   onDrain(): void {
-    this.runner.progressMs = this.deps.clock.monoMs();
+    this.context.results.progressMs = this.deps.clock.monoMs();
     this.flow.onDrain();
   }
 
   /** Handles a half-close. The client still gets its replies, but no longer counts as a subscriber, and can't block. */
   onEnd(): void {
     if (this.phase === 'closed') return;
-    const { replies } = this.runner;
-    this.runner.hasInputEnded = true;
+    const { replies } = this.context;
+    this.context.requests.hasInputEnded = true;
     this.probesLeft = PROBES;
     // A blocking command's pop may still be waiting for a shard leader. The client may be gone, so the pop shouldn't be
     // sent to the shard. Closing the connection is the only way to cancel it.
     if (this.blocking?.isTaking === true && replies.output.length === 0) return this.destroy();
-    if (this.flow.isReading) this.runner.forgetMessages();
+    if (this.flow.isReading) this.context.forgetMessages();
     this.closeWhenIdle();
   }
 
   /** The client may be gone, so a write that has no leader isn't kept. It could run long after the client's retry. */
   owesReplies(): boolean {
-    const waitsForRoom = !this.flow.isReading && !this.runner.isWaiting;
+    const waitsForRoom = !this.flow.isReading && !this.context.wait.isWaiting;
     const hasWork = this.pendingCount > 0 || this.unsentBytes > 0 || waitsForRoom;
-    return hasWork && !this.deps.gateway.waitsForLeader(this.runner);
+    return hasWork && !this.deps.gateway.waitsForLeader(this.context.results);
   }
 
   onClose(): void {
     if (this.phase === 'closed') return;
     this.phase = 'closed';
-    this.runner.close();
+    this.context.close();
     this.account.close();
     this.releaseInput();
     this.parser.release();
@@ -262,17 +261,17 @@ export class Connection
    */
   turn(): void {
     if (!this.holdsReplies()) this.flush();
-    if (this.runner.replies.hasLongReplies) this.continueLongReply();
+    if (this.context.replies.hasLongReplies) this.continueLongReply();
     if (this.phase === 'closed') return;
     // The acknowledgment would never be read.
     if (this.phase === 'draining' && this.client.resumable?.awaitsAcknowledgment) return this.interrupt();
-    this.runner.continueCommands();
+    this.context.continueCommands();
     this.reportMemory();
     const mayRead = this.waitsForTurn || this.mayReadAgain();
     this.waitsForTurn = false;
     const hasCommands = this.flow.isReading ? this.readsAhead && this.blocking === null : mayRead;
     if (this.phase === 'open' && hasCommands) this.readCommands();
-    const { replies } = this.runner;
+    const { replies } = this.context;
     if (replies.count > 0) return;
     this.parser.forgetLargeCommand();
     if (replies.output.length > 0) return;
@@ -284,7 +283,7 @@ export class Connection
     this.mayHoldReplies = false;
     this.flush();
     if (this.phase === 'closed' || this.flow.isFull) return;
-    if (this.runner.continueLongReply(this)) this.flush();
+    if (this.context.results.continueLongReply(this)) this.flush();
     else this.cutOff('half_reply');
   }
 
@@ -305,7 +304,7 @@ export class Connection
 
   onMissedMessages(): void {
     this.deps.metrics.cutOff('missed_messages');
-    this.runner.expel();
+    this.context.expel();
   }
 
   interrupt(reason: 'resumable' | 'partition' | 'missed_messages' | 'revoked' = 'resumable'): void {
@@ -315,15 +314,15 @@ export class Connection
   }
 
   private endNow(): void {
-    const { output, hasLongReplies } = this.runner.replies;
+    const { output, hasLongReplies } = this.context.replies;
     this.isKilled &&= !hasLongReplies;
     while (output.length > 0) if (!this.write(output.take())) return;
-    this.runner.close();
+    this.context.close();
     this.end();
   }
 
   kill(isCaller = false): void {
-    const { client, replies } = this.runner;
+    const { client, replies } = this.context;
     this.isKilled = client.resumable !== null;
     // A message can't follow half of a reply.
     if (isCaller || (this.isKilled && replies.hasLongReplies)) this.quit();
@@ -354,15 +353,15 @@ export class Connection
   private cutOff(reason: 'half_reply' | 'output_limit' | 'output_soft_limit' | 'client_memory'): void {
     this.deps.metrics.cutOff(reason);
     // A pop whose reply has been written isn't requeued, so the operating system must still deliver it.
-    if (this.runner.replies.pops === null && reason !== 'half_reply') this.stream.reset?.();
+    if (this.context.replies.pops === null && reason !== 'half_reply') this.stream.reset?.();
     this.destroy();
   }
 
   // Input.
 
   private readCommands(): void {
-    this.runner.startClock();
-    this.deps.turns.startTiming(this.runner.nowMs);
+    this.context.startClock();
+    this.deps.turns.startTiming(this.context.nowMs);
     this.readsAhead = false;
     while (this.phase === 'open') {
       if (this.blocking !== null) return this.readAhead();
@@ -397,16 +396,17 @@ export class Connection
   }
 
   private mustPause(): boolean {
-    const { isWaiting, replies } = this.runner;
+    const { wait, replies } = this.context;
     const isFull =
-      isWaiting || this.flow.mustPause(replies.inFlight, replies.commandBytes, replies.keptBytes);
-    return isFull && !this.runner.skipsInput;
+      wait.isWaiting || this.flow.mustPause(replies.inFlight, replies.commandBytes, replies.keptBytes);
+    return isFull && !wait.skipsInput;
   }
 
   private mayReadAgain(): boolean {
-    const { isWaiting, replies } = this.runner;
+    const { wait, replies } = this.context;
+    const { isWaiting } = wait;
     if (this.waitsForInput) return false;
-    if (this.runner.skipsInput) return true;
+    if (wait.skipsInput) return true;
     if (isWaiting) return false;
     return this.flow.mayResume(replies.inFlight, replies.commandBytes, replies.keptBytes);
   }
@@ -442,11 +442,12 @@ export class Connection
   }
 
   get waitsForBuffer(): boolean {
-    return this.runner.awaitedBufferBytes > 0;
+    return this.context.wait.awaitedBufferBytes > 0;
   }
 
   private holdWithBuffer(): void {
-    const bytes = this.parser.heldBytes + this.client.transaction.heldBytes + this.runner.awaitedBufferBytes;
+    const bytes =
+      this.parser.heldBytes + this.client.transaction.heldBytes + this.context.wait.awaitedBufferBytes;
     this.holdsInput = true;
     this.waitsForInput = !this.deps.input.hold(this, bytes);
   }
@@ -466,7 +467,7 @@ export class Connection
     if (this.client.transaction.isRunning) return true;
     // A connection that may resume reading will do so in the next turn.
     if (this.flow.isReading || this.waitsForInput || this.waitsForBuffer || this.mayReadAgain()) return false;
-    return !this.flow.hasTooMuchUnsent(this.runner.replies.keptBytes);
+    return !this.flow.hasTooMuchUnsent(this.context.replies.keptBytes);
   }
 
   resumeInput(): void {
@@ -509,7 +510,7 @@ export class Connection
    * though its shards respond at different times.
    */
   private holdsReplies(): boolean {
-    const { replies, queue } = this.runner;
+    const { replies, queue } = this.context;
     if (!this.mayHoldReplies || queue.total === 0 || !this.flow.isReading) return false;
     if (replies.output.length === 0 || replies.output.length > HELD_BYTES_MAX) return false;
     this.deps.onHolding(this);
@@ -519,7 +520,7 @@ export class Connection
   /** Stops waiting for the rest of a pipeline. */
   releaseReplies(): void {
     this.mayHoldReplies = false;
-    if (this.runner.replies.output.length > 0) this.deps.turns.schedule(this);
+    if (this.context.replies.output.length > 0) this.deps.turns.schedule(this);
     this.reportWritten();
   }
 
@@ -528,7 +529,7 @@ export class Connection
    * event for that, so this method is called repeatedly.
    */
   private reportWritten(): void {
-    const { pops, output } = this.runner.replies;
+    const { pops, output } = this.context.replies;
     if (pops?.hasUnwritten !== true) return;
     pops.onWritten(output.takenBytes - this.stream.bufferedBytes());
     if (pops.hasUnwritten) this.deps.onHolding(this);
@@ -536,7 +537,7 @@ export class Connection
 
   /** Writes until the stream is full, and leaves the rest in the window. */
   private flush(): void {
-    const { output, pops } = this.runner.replies;
+    const { output, pops } = this.context.replies;
     if (output.length === 0 || this.phase === 'closed') return;
     if (pops?.hasUnsent === true) {
       if (this.probesLeft > 0) return this.probe(pops);
@@ -544,7 +545,7 @@ export class Connection
     }
     while (output.length > 0 && !this.flow.isFull) if (!this.write(output.take())) return;
     output.moveToBacklog();
-    this.runner.replies.onSent(this.flow.unsentBytes(0));
+    this.context.replies.onSent(this.flow.unsentBytes(0));
     this.reportWritten();
     this.checkOutput();
   }
@@ -554,11 +555,11 @@ export class Connection
    * their keys, closes the connection and returns false.
    */
   private write(bytes: Uint8Array): boolean {
-    const { output, count, pops } = this.runner.replies;
+    const { output, count, pops } = this.context.replies;
     this.deps.metrics.bytesOut.inc(bytes.length);
     this.sentBytes += bytes.length;
     this.deps.metrics.writes++;
-    this.runner.login.chargeReply(bytes.length, count === 0 && output.length === 0);
+    this.context.login.chargeReply(bytes.length, count === 0 && output.length === 0);
     this.flow.write(bytes);
     if (pops === null) return true;
     if (this.stream.isLost === true) this.destroy();
@@ -571,7 +572,7 @@ export class Connection
    * instead, so that the popped elements are requeued rather than sent to a client that may be gone.
    */
   private probe(pops: UndeliveredPops): void {
-    const { output } = this.runner.replies;
+    const { output } = this.context.replies;
     if (this.awaitsProbe) return;
     if (pops.endsAt(output.takenBytes + 1)) return this.destroy();
     if (!this.write(output.take(1))) return;
@@ -591,7 +592,7 @@ export class Connection
    * so it may take its time. So may a client that would lose the reply to a write, unless it is a subscriber.
    */
   private get readyBytes(): number {
-    const { output, droppedBytes, longBytes, holdsWriteResult } = this.runner.replies;
+    const { output, droppedBytes, longBytes, holdsWriteResult } = this.context.replies;
     if (holdsWriteResult && !this.getsMessages && !this.isOverflowing) return -Infinity;
     if (this.phase === 'draining' && this.flow.isFull) return Infinity;
     if (this.client.resumable !== null && !this.getsMessages) return 0;
@@ -599,7 +600,7 @@ export class Connection
   }
 
   private checkOutput(): void {
-    const { replies } = this.runner;
+    const { replies } = this.context;
     // `flush` fills the stream's buffer whatever the limit is, so that buffer must not cut off a client that is reading.
     const exemptBytes = replies.exemptBytes + (this.getsMessages ? 0 : this.flow.unsentBytes(0));
     const state = this.flow.checkOutput(
@@ -616,7 +617,7 @@ export class Connection
 
   private reportMemory(): void {
     if (this.phase === 'closed') return;
-    const { replies, client } = this.runner;
+    const { replies, client } = this.context;
     // Subscriptions are on V8's heap, which grows to twice its live objects between collections.
     const subscriptionBytes = 2 * (client.subscriptions?.bytes ?? 0);
     this.account.set(this.flow.heldBytes(replies.keptBytes) + replies.reservedBytes + subscriptionBytes);
@@ -627,15 +628,16 @@ export class Connection
   }
 
   get heldBytes(): number {
-    const { replies, client } = this.runner;
-    const inputBytes = this.parser.heldBytes + client.transaction.heldBytes + this.runner.awaitedBufferBytes;
+    const { replies, client } = this.context;
+    const inputBytes =
+      this.parser.heldBytes + client.transaction.heldBytes + this.context.wait.awaitedBufferBytes;
     return this.account.bytes + inputBytes + replies.commandBytes + replies.bufferBytes;
   }
 
   disconnect(): void {
     if (this.phase === 'closed') return;
     const hasLargeInput = (this.holdsCommand && isLarge(this.parser.heldBytes)) || this.waitsForBuffer;
-    const isOwedReplies = this.pendingCount > 0 || this.flow.heldBytes(this.runner.replies.keptBytes) > 0;
+    const isOwedReplies = this.pendingCount > 0 || this.flow.heldBytes(this.context.replies.keptBytes) > 0;
     if (this.phase !== 'open' || !hasLargeInput || isOwedReplies) return this.cutOff('client_memory');
     // Without an error, the client would only reconnect and send the same command again.
     this.deps.metrics.cutOff('client_memory');
@@ -644,17 +646,17 @@ export class Connection
   }
 
   get readProgress(): number {
-    return this.runner.replies.output.takenBytes;
+    return this.context.replies.output.takenBytes;
   }
 
   get graceMs(): number {
-    const { replies } = this.runner;
+    const { replies } = this.context;
     if (this.getsMessages && !replies.hasLargeReply) return 0;
     return this.flow.isFull ? replies.graceMs : Infinity;
   }
 
   private get getsMessages(): boolean {
-    const { subscriptions, isMonitor } = this.runner.client;
+    const { subscriptions, isMonitor } = this.context.client;
     return (subscriptions !== null || isMonitor) && !this.isOverflowing;
   }
 
@@ -668,11 +670,10 @@ export class Connection
    * it only stops the messages, and closes the connection after those replies.
    */
   private onOverflow(reason: 'output_limit' | 'client_memory'): void {
-    const { runner } = this;
-    if (!runner.replies.mayOweWriteReplies) return this.cutOff(reason);
+    if (!this.context.replies.mayOweWriteReplies) return this.cutOff(reason);
     this.deps.metrics.cutOff(reason);
     this.isOverflowing = true;
-    runner.expel();
+    this.context.expel();
   }
 
   private end(): void {

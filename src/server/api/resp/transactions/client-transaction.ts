@@ -135,14 +135,14 @@ export class ClientTransaction implements KeptInput {
     this.releaseWatched();
   }
 
-  /** Queues a command. Returns an error text if there is no space for it, and otherwise ''. */
-  add(commandIndex: number, args: Arguments, bytesMax: number): string {
+  /** Queues a command. Returns an error text if there is no space for it, and otherwise null. */
+  add(commandIndex: number, args: Arguments, bytesMax: number): string | null {
     // As in Redis, commands after a rejected one still get QUEUED, although they won't run.
-    if (this.isFailed) return '';
+    if (this.isFailed) return null;
     const { commands } = this;
     if (commands.length >= QUEUED_COMMANDS_MAX) return TOO_MANY;
     commands.add(commandIndex, args);
-    return commands.size > bytesMax ? TOO_LONG : '';
+    return commands.size > bytesMax ? TOO_LONG : null;
   }
 
   /** Clears the transaction, including the watched keys. */

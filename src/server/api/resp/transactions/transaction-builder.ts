@@ -57,8 +57,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
   isBlocking = false;
   /** Whether the transaction must go through the log, even if it only reads. */
   needsLog = false;
-  /** Why the transaction can't run, or '' if it can. */
-  rejection = '';
+  /** Why the transaction can't run, or null if it can. */
+  rejection: string | null = null;
   /** See `Request.shape`. */
   shape = 0;
 
@@ -104,7 +104,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     this.watched = watched;
     this.database = caller.client.database;
     this.reply = new TransactionReply(this.server.commands);
-    this.rejection = '';
+    this.rejection = null;
     this.needsLog = this.hasScan = this.readsReplica = false;
     this.slot = this.firstKeySlot = NO_SLOT;
     this.slots.length = this.encodedBytes = this.replyElements = 0;
@@ -135,7 +135,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
       this.begin(this.caller);
     }
     if (this.client.user === null || this.client.transaction.isFailed) this.rejection = PERMISSIONS_CHANGED;
-    for (; this.commandsLeft > 0 && this.rejection === ''; this.commandsLeft--) {
+    for (; this.commandsLeft > 0 && this.rejection === null; this.commandsLeft--) {
       if (turns.isWorkDone) return false;
       const bytesBefore = this.encodedBytes;
       this.addCommand(args.moveToNext());
@@ -149,7 +149,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const resultCount = this.slots.length;
     const { late, slot } = this;
     const stored = this.client.resumable?.storedReply;
-    if (late !== null && this.rejection === '' && slot !== NO_SLOT) {
+    if (late !== null && this.rejection === null && slot !== NO_SLOT) {
       if (stored === undefined) this.addMessages(late);
       else if (stored.shape === shapeOfTransaction(resultCount, true))
         late.published = { slot, receipts: [] };
@@ -163,7 +163,7 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
 
   /** Handles keys that are in several slots. The error says what to do. */
   private rejectSeparateKeys(): void {
-    this.rejection = `${this.rejection}. ${this.placementHint()}`;
+    this.rejection = `${SEVERAL_SLOTS}. ${this.placementHint()}`;
     this.slot = NO_SLOT;
   }
 
@@ -191,8 +191,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const isLarge = this.replyElements > SMALL_REPLY_ELEMENTS_MAX;
     const late = this.late ?? (isLarge ? new LateCommands(this.server, this.caller, reply) : null);
     this.isBlocking = late !== null || this.watched !== null || client.database !== database;
-    if (rejection !== '') client.database = database;
-    if (rejection !== '' || !this.isBlocking) return client.transaction.end();
+    if (rejection !== null) client.database = database;
+    if (rejection !== null || !this.isBlocking) return client.transaction.end();
     reply.onDecided = (hasRun) => {
       if (hasRun && late !== null) return late.run();
       if (!hasRun) client.database = database;
@@ -206,8 +206,8 @@ export class TransactionBuilder extends QueuedContext implements CommandContext 
     const { spec } = this;
     // Scripts may have been disabled since the command was queued.
     this.rejection =
-      needsScripts(spec.command.resolve(args)) && !server.scriptsEnabled() ? SCRIPTS_DISABLED : '';
-    if (this.rejection !== '') return;
+      needsScripts(spec.command.resolve(args)) && !server.scriptsEnabled() ? SCRIPTS_DISABLED : null;
+    if (this.rejection !== null) return;
     this.replyElements += args.count >> 1;
     const runsInPlace = spec.node?.selectsDatabase ?? spec.node?.usesScriptStore;
     if (spec.access === ShardAccess.none && !runsInPlace) {
