@@ -1,6 +1,15 @@
 /**
  * A shard's replica: a `Replica` whose state is a `Kv`, with the shard's features. Every replica has a change feed. The
- * leader also holds commands back for locks and for memory, and proposes cleanup of its own.
+ * leader also proposes cleanup of its own (background/), and passes each write through these stages:
+ *
+ *   stage                  a write waits while                        and at its time limit it
+ *   `gate`                 a blocked client is about to get its key   goes on
+ *   `locks`                a transaction has locked its key           fails
+ *   `writes` (batching)    the leader can't propose yet               is sent to another leader
+ *   `admission` (memory/)  it doesn't fit into memory yet             fails
+ *
+ * Each stage keeps a client's commands in order, so all of them together do. A stage with nothing to wait for costs one
+ * test. They aren't one line, because their limits end differently, and because admission decides on whole batches.
  */
 import type { ErrorReason, LogIndex, MonoMs, Term } from '../../foundation/base/index.js';
 import type { Kv } from '../../shard/kv/index.js';
@@ -20,7 +29,7 @@ import { backgroundTasksOf } from './background/background-tasks.js';
 import { BackgroundWork, batchesInFlightMax } from './background/background-work.js';
 import { Redelivery } from './background/redelivery.js';
 import { ChangeSubscriptions } from './change-subscriptions.js';
-import { LockQueue } from './lock-queue.js';
+import { LockQueue } from './locks/lock-queue.js';
 import { WriteAdmission } from './memory/write-admission.js';
 import { withoutNewerCommands } from './newer-commands.js';
 import type { ShardContext } from './shard-context.js';

@@ -82,7 +82,7 @@ export class TransactionWatch {
   poll(nowMs: MonoMs): void {
     if (nowMs - this.periods[0].sinceMs >= PERIOD_MS) this.periods = [periodFrom(nowMs), this.periods[0]];
     for (const { group, locks } of this.deps.host.shards()) {
-      const sample = locks.takeConflicts();
+      const sample = locks.conflicts.take();
       if (sample !== null) this.count(group, sample.keys, sample.count);
     }
     if (nowMs - this.recordedAtMs < RECORD_MS) return;

@@ -45,7 +45,7 @@ export const WAIT_MUTANTS: readonly Mutant[] = [
     name: 'lock-wait-is-fixed',
     rule: "the wait for a lock follows the request's timeout",
     arena: scenario('lockWaitFollowsTimeout'),
-    file: 'src/replication/shard-replica/lock-queue.ts',
+    file: 'src/replication/shard-replica/locks/lock-queue.ts',
     find: 'sink.deadlineOf?.(token) ?? ',
     replace: '',
   },

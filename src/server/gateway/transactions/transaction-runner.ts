@@ -46,12 +46,12 @@ import { Wave } from './wave.js';
 const WAIT_MS_MAX = 1000;
 /**
  * How long a batch waits for a shard in which its requests have different keys. It is longer than the batch may wait for
- * a lock there (replication/shard-replica/lock-queue.ts).
+ * a lock there (replication/shard-replica/locks/lock-queue.ts).
  */
 const BATCH_STEP_MS_MAX = 500;
 /**
  * A request that has waited for a lock as long as it may has less time left than this
- * (replication/shard-replica/lock-queue.ts).
+ * (replication/shard-replica/locks/lock-queue.ts).
  */
 const LEFT_AFTER_LOCK_MS_MAX = 1000;
 /** The requests of a failed batch are tried again in this many batches. */

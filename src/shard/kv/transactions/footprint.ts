@@ -1,5 +1,5 @@
 /**
- * Computes which locks a request needs, before the leader appends it (replication/shard-replica/lock-queue.ts). This never
+ * Computes which locks a request needs, before the leader appends it (replication/shard-replica/locks/lock-queue.ts). This never
  * throws, whatever the input. A malformed request has no effect, so it needs no locks.
  */
 import { ByteReader, EMPTY_BYTES, ShortBytesError } from '../../../foundation/base/index.js';

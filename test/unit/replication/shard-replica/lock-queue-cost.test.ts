@@ -2,7 +2,7 @@
 import { expect, test, vi } from 'vitest';
 
 import { appendCommand, beginEntry, ByteWriter, finishEntry } from '../../../../src/foundation/base/index.js';
-import { LockQueue } from '../../../../src/replication/shard-replica/lock-queue.js';
+import { LockQueue } from '../../../../src/replication/shard-replica/locks/lock-queue.js';
 import type { CommandSink, HostServices } from '../../../../src/replication/group/index.js';
 import type { ShardContext } from '../../../../src/replication/shard-replica/shard-context.js';
 import { isLockedResult, markAsBatch, PartFlag } from '../../../../src/shard/protocol/index.js';

@@ -23,34 +23,28 @@
  */
 import {
   assert,
-  copyBytes,
   hasCommand,
   keepCommand,
   type ErrorReason,
   type MonoMs,
-  type NodeId,
-} from '../../foundation/base/index.js';
+} from '../../../foundation/base/index.js';
 import {
   coordinatorOf,
   finishedIdOf,
-  isBatch,
   isFinishOf,
-  isLockedResult,
   KvError,
   Op,
   PartFlag,
-  partFlagsOf,
   Tag,
-} from '../../shard/protocol/index.js';
+} from '../../../shard/protocol/index.js';
 import {
   Footprint,
-  LOCKED_KEY_NAME_BYTES_MAX,
   LockTable,
   transactionKeyOf,
   type LockSet,
   type ShardTransactions,
-} from '../../shard/kv/index.js';
-import { EntryKind } from '../raft/index.js';
+} from '../../../shard/kv/index.js';
+import { EntryKind } from '../../raft/index.js';
 import {
   CommandFlag,
   NO_QUEUE,
@@ -58,8 +52,10 @@ import {
   withFlag,
   type CommandSink,
   type HostServices,
-} from '../group/index.js';
-import type { ShardContext } from './shard-context.js';
+} from '../../group/index.js';
+import type { ShardContext } from '../shard-context.js';
+import { LockConflicts } from './lock-conflicts.js';
+import { isTransactionOp, QueuedCommand, WHOLE_SHARD } from './queued-command.js';
 
 /** The timeout of a command that has no deadline. It is longer than it takes to resolve a dead coordinator's locks. */
 const OWN_TIMEOUT_MS = 5000;
@@ -89,10 +85,8 @@ const SEAL_WAITS_FOR_MS = 8000;
  * becomes free of locks once the existing ones are released, and the connection's commands can then leave together.
  */
 const BACKLOG_MAX = 8;
-const RECENT_KEYS_MAX = 64;
 
 const NO_LOCKS: LockSet = { locks: [], isWholeShard: false, isRead: true };
-const WHOLE_SHARD: LockSet = { locks: [], isWholeShard: true, isRead: false };
 const LOCKED = Uint8Array.of(Tag.error, KvError.locked);
 /** The integer reply 0, which makes the coordinator resend the `prepare`. See `beginPrepare`. */
 const SEND_AGAIN = Uint8Array.of(Tag.int, 0, 0, 0, 0, 0, 0, 0, 0);
@@ -108,88 +102,8 @@ export type PassCommand = (
   queueId: number,
 ) => void;
 
-/** A command that is waiting for a lock, or whose result the queue must inspect. */
-class QueuedCommand implements CommandSink {
-  readonly reroutes?: true;
-  /**
-   * Set on a `prepare` that waited for a stuck transaction from the same coordinator. That coordinator may be dead, so
-   * the `prepare` is returned to it instead of being run. The same is done after its transaction's `finish`.
-   */
-  isSuspect = false;
-  isWithdrawn = false;
-
-  constructor(
-    private readonly queue: LockQueue,
-    readonly command: Uint8Array,
-    readonly sink: CommandSink,
-    readonly token: number,
-    readonly flags: number,
-    readonly queueId: number,
-    public needs: LockSet,
-    public isUncertain: boolean,
-    /** It moves while the shard is running a long request. */
-    public sinceMs: MonoMs,
-    readonly waitMsMax: number,
-  ) {
-    if (sink.reroutes === true) this.reroutes = true;
-  }
-
-  get isPrepare(): boolean {
-    return this.command[0] === Op.prepare;
-  }
-
-  /** Whether it belongs to a batch whose requests need different keys in this shard. */
-  get isStepOfMixedBatch(): boolean {
-    return (
-      isBatch(this.command, 0) && isTransactionOp(this.command[0] as number) && !this.has(PartFlag.sameKeys)
-    );
-  }
-
-  has(partFlag: number): boolean {
-    const { command } = this;
-    const hasFlags = this.isPrepare || command[0] === Op.decide;
-    return hasFlags && (partFlagsOf(command, 0, command.length) & partFlag) !== 0;
-  }
-
-  get mayWait(): boolean {
-    return !this.isPrepare || this.has(PartFlag.waits);
-  }
-
-  /** The locks that an in-flight `prepare` may be about to take. */
-  get claim(): LockSet {
-    return this.isUncertain ? { ...WHOLE_SHARD, isRead: this.needs.isRead } : this.needs;
-  }
-
-  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
-    if (!this.queue.onReplied(this, isLockedResult(bytes, start)))
-      this.sink.onResult(token, bytes, start, end);
-  }
-
-  keep(token: number, command: Uint8Array, start: number, end: number): void {
-    this.sink.keep?.(token, command, start, end);
-  }
-
-  onRejected(
-    token: number,
-    reason: ErrorReason,
-    leader: NodeId,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-  ): void {
-    this.queue.onReplied(this, false);
-    this.sink.onRejected(token, reason, leader, bytes, start, end);
-  }
-}
-
 export class LockQueue {
-  /**
-   * The number of lock conflicts since the last `takeConflicts`. `recentKeys` has the keys of the most recent
-   * conflicts, with long names truncated.
-   */
-  private conflictCount = 0;
-  private readonly recentKeys: Uint8Array[] = [];
-
+  readonly conflicts = new LockConflicts();
   private waiting: QueuedCommand[] = [];
   /** Blocked commands that aren't allowed to wait. They are answered in the next turn. */
   private rejected: QueuedCommand[] = [];
@@ -441,7 +355,7 @@ export class LockQueue {
   }
 
   private onConflict({ command, needs }: QueuedCommand): void {
-    const { recentKeys, claimed, wanted } = this;
+    const { claimed, wanted } = this;
     const { locks } = this.transactions;
     if (!this.isSettled) return;
     this.host.metrics.lockWaits.inc();
@@ -450,17 +364,7 @@ export class LockQueue {
       claimed.blocksKey(lock, needs.isRead) ||
       wanted.blocksKey(lock, needs.isRead);
     const { wantedKey } = footprint.read(this.replica.kv, command, 0, command.length, isContended);
-    if (wantedKey === null) return;
-    this.conflictCount++;
-    const name = copyBytes(wantedKey, 0, Math.min(wantedKey.length, LOCKED_KEY_NAME_BYTES_MAX));
-    if (recentKeys.push(name) > RECENT_KEYS_MAX) recentKeys.shift();
-  }
-
-  /** Returns and resets the conflict statistics, or returns null if there were no conflicts since the last call. */
-  takeConflicts(): { readonly count: number; readonly keys: readonly Uint8Array[] } | null {
-    const { conflictCount: count } = this;
-    this.conflictCount = 0;
-    return count === 0 ? null : { count, keys: this.recentKeys.splice(0) };
+    if (wantedKey !== null) this.conflicts.add(wantedKey);
   }
 
   /** Called after entries are applied. Sends the commands that are no longer blocked. */
@@ -540,10 +444,6 @@ export class LockQueue {
     for (const { sink, token, command } of rejected)
       sink.onRejected(token, reason, this.replica.leaderNode, command, 0, command.length);
   }
-}
-
-function isTransactionOp(op: number): boolean {
-  return (op >= Op.prepare && op <= Op.forget) || op === Op.readPart || op === Op.validate;
 }
 
 function reply({ sink, token }: QueuedCommand, result: Uint8Array): void {
