@@ -6,8 +6,8 @@
  *
  * Only probes open a breaker, never the application's calls. A probe is a read that needs the shard's leader and
  * doesn't wait behind writes. A probe that times out doesn't count as failed if the shard has responded to other calls
- * in the meantime, or is running a long request. So short deadlines, full memory and heavy load don't open a breaker.
- * One slow call triggers probes of all shards, because shards rarely fail alone.
+ * in the meantime, or is running a long request. So short deadlines, full memory, heavy load and a locked key don't open
+ * a breaker. One slow call triggers probes of all shards, because shards rarely fail alone.
  */
 import {
   concatBytes,
@@ -128,7 +128,12 @@ export class ShardBreakers implements CallWatcher {
       () => this.onReplied(shard),
       (error) => {
         // After a split or merge, the key may no longer belong to this shard.
-        if (!isUnavailable(error) || this.replying.has(shard) || this.shardOf(key) !== shard)
+        if (
+          !isUnavailable(error) ||
+          wasRefused(error) ||
+          this.replying.has(shard) ||
+          this.shardOf(key) !== shard
+        )
           return this.onReplied(shard);
         if (failures + 1 === FAILURES_TO_OPEN) this.onAway(shard, error);
         this.probe(shard, key, failures + 1);
@@ -168,6 +173,11 @@ export function isUnavailable(error: unknown): error is QuorateError {
   if (!QuorateError.is(error) || isFull(error) || error.details['lastReason'] === 'QUOTA_EXCEEDED')
     return false;
   return ['UNAVAILABLE', 'LOADING', 'DEADLINE_EXCEEDED', 'OUTCOME_UNKNOWN'].includes(error.code);
+}
+
+/** Whether the shard responded, but was busy or had the key locked. */
+function wasRefused({ details }: QuorateError): boolean {
+  return details['lastReason'] === 'OVERLOADED';
 }
 
 /** Whether a write failed because memory, a prefix's limit or the disk is full. */
