@@ -5,6 +5,7 @@
 import {
   concatBytes,
   copyBytes,
+  decodeExactUtf8,
   encodeUtf8,
   equalBytes,
   isBytes,
@@ -34,10 +35,6 @@ export const KEY_BYTES_MAX = 65_535;
 /** V8 keeps typed arrays of up to this many bytes on its heap, where they are cheap to allocate. */
 const SHORT_TEXT_MAX = 64;
 const DEPTH_MAX = 100;
-
-const encoder = new TextEncoder();
-const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
-const lossyDecoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** Throws INVALID_ARGUMENT. */
 export function encodeKey(key: unknown, name = 'key'): Uint8Array {
@@ -75,7 +72,7 @@ export function encodeValue(value: unknown, name = 'value'): Uint8Array {
 export function encodeJson(value: unknown, name = 'value'): Uint8Array {
   try {
     // `JSON.stringify` escapes lone surrogates.
-    return encoder.encode(JSON.stringify(checked(value, isJsonLeaf, () => true, name)));
+    return encodeUtf8(JSON.stringify(checked(value, isJsonLeaf, () => true, name)));
   } catch (cause) {
     const problem = cause instanceof Error ? cause.message : String(cause);
     throw new QuorateError(
@@ -105,7 +102,7 @@ function encodeShortText(text: string, bytes: Uint8Array, name: string): Uint8Ar
 function encodeAnyText(text: string, name: string): Uint8Array {
   if (LONE_SURROGATE.test(text))
     throw invalidArgument(name, text, "a string without unpaired surrogates, which UTF-8 can't represent");
-  return encoder.encode(text);
+  return encodeUtf8(text);
 }
 
 export function isJsonLeaf(value: unknown): boolean {
@@ -177,23 +174,9 @@ export function decodeValue(bytes: Uint8Array, form: 'bytes' | 'string' | 'json'
 
 /** Throws WRONG_TYPE if the bytes aren't valid UTF-8. */
 export function decodeString(bytes: Uint8Array, start: number, end: number): string {
-  const text = exactTextOf(bytes.subarray(start, end));
+  const text = decodeExactUtf8(bytes, start, end);
   if (text !== null) return text;
   throw new QuorateError('WRONG_TYPE', "the data is not valid UTF-8; read it with the option `as: 'bytes'`");
-}
-
-/** Returns null if the bytes aren't valid UTF-8. */
-export function exactTextOf(bytes: Uint8Array): string | null {
-  try {
-    return decoder.decode(bytes);
-  } catch {
-    return null;
-  }
-}
-
-/** Invalid bytes become U+FFFD, so use this only where mistaking one key for another is harmless. */
-export function lossyTextOf(bytes: Uint8Array): string {
-  return lossyDecoder.decode(bytes);
 }
 
 /** Throws WRONG_TYPE when the value is not JSON. */
@@ -233,7 +216,7 @@ export function withHolder(owner: Uint8Array, token: number, name: string): Uint
 /** The reverse of `withHolder`. Returns null for any other value. */
 export function holderOf(value: Uint8Array): { token: number; name: string } | null {
   if (!equalBytes(value.subarray(0, PREFIX_BYTES.length), PREFIX_BYTES)) return null;
-  const text = exactTextOf(value.subarray(PREFIX_BYTES.length)) ?? '';
+  const text = decodeExactUtf8(value.subarray(PREFIX_BYTES.length)) ?? '';
   const [, token, name] = /^[0-9a-f]{32} ([0-9]+) (.+)$/s.exec(text) ?? [];
   return name === undefined ? null : { token: Number(token), name };
 }

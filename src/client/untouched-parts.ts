@@ -2,9 +2,9 @@
  * `update` decodes a value, passes it to a function, and encodes the result. Decoding can lose what the function never
  * saw: the digits of a JSON number, or a property that a schema drops. This puts them back, or rejects the update.
  */
-import { encodeUtf8, QuorateError } from '../foundation/base/index.js';
+import { decodeExactUtf8, decodeUtf8, encodeUtf8, QuorateError } from '../foundation/base/index.js';
 import type { ValueFormats } from '../foundation/ports/index.js';
-import { exactTextOf, isPlainObject, lossyTextOf } from './keys-and-values.js';
+import { isPlainObject } from './keys-and-values.js';
 import type { CodedValue } from './value-forms.js';
 
 /** JSON with access to the source text of its numbers. */
@@ -36,8 +36,8 @@ export interface Replaced {
 
 /** Returns `next`, which is uncompressed, in the form of the value that it replaces. Throws WRONG_TYPE. */
 export function keepForm(old: Replaced, next: CodedValue): CodedValue {
-  if (old.isJson) return keepNumbers(lossyTextOf(old.payload), next);
-  const staysBare = old.isBare && next.codec === 'bytes' && exactTextOf(next.payload) === null;
+  if (old.isJson) return keepNumbers(decodeUtf8(old.payload), next);
+  const staysBare = old.isBare && next.codec === 'bytes' && decodeExactUtf8(next.payload) === null;
   return staysBare ? { ...next, mayOmitEnvelope: true } : next;
 }
 
@@ -77,7 +77,7 @@ function keepNumbers(oldText: string, next: CodedValue): CodedValue {
   };
   return {
     ...next,
-    payload: encodeUtf8(JSON.stringify(restore(old, JSON.parse(lossyTextOf(next.payload))))),
+    payload: encodeUtf8(JSON.stringify(restore(old, JSON.parse(decodeUtf8(next.payload))))),
   };
 }
 

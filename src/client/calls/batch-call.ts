@@ -7,8 +7,9 @@
  * A later call can't overtake a waiting item on the same key, because `submitBefore` submits that item first.
  */
 import {
-  count,
   ByteWriter,
+  count,
+  encodeUtf8,
   isBytes,
   QuorateError,
   recognizeInAllCopies,
@@ -355,7 +356,7 @@ function describe({ count, first, keys }: FailuresOfReason): string {
 
 function shownKey(given: unknown): string {
   if (typeof given !== 'string' && typeof given !== 'number' && !isBytes(given)) return typeof given;
-  const key = isBytes(given) ? given : new TextEncoder().encode(String(given));
+  const key = isBytes(given) ? given : encodeUtf8(String(given));
   const text = JSON.stringify(new TextDecoder().decode(key.subarray(0, KEY_BYTES_SHOWN)));
   return key.length > KEY_BYTES_SHOWN ? `${text}…` : text;
 }

@@ -4,7 +4,7 @@
  * collection's methods know each command's keys and whether it writes. So their reads are retried like any other read,
  * and each call stays in order with all other calls on its keys.
  */
-import { equalBytes, must, QuorateError } from '../../foundation/base/index.js';
+import { decodeExactUtf8, equalBytes, must, QuorateError } from '../../foundation/base/index.js';
 import type { DecodedReply } from '../../foundation/cache-codec/index.js';
 import {
   checkOptions,
@@ -26,7 +26,7 @@ import {
   type CallOptions,
   type ReadOptions,
 } from '../client-options.js';
-import { decodeValue, encodeKey, exactTextOf, isPlainObject, type Key } from '../keys-and-values.js';
+import { decodeValue, encodeKey, isPlainObject, type Key } from '../keys-and-values.js';
 import { encodeArgument, knownCall, resultOfWrite, type CommandArgument } from '../keys/command-calls.js';
 import { encodeBare } from '../value-forms.js';
 
@@ -252,7 +252,7 @@ function bytesOf(reply: DecodedReply): Uint8Array {
 }
 
 function fieldOf(reply: DecodedReply): string {
-  const text = exactTextOf(bytesOf(reply));
+  const text = decodeExactUtf8(bytesOf(reply));
   if (text !== null) return text;
   throw new QuorateError(
     'WRONG_TYPE',

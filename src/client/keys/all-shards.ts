@@ -1,10 +1,11 @@
 /** Calls that visit all shards: scanning, deleting by prefix, and clearing. */
 import {
   ALL_SLOTS,
+  decodeExactUtf8,
   EMPTY_BYTES,
+  isLockValue,
   QuorateError,
   type SlotRange,
-  isLockValue,
 } from '../../foundation/base/index.js';
 import { RangeScan, type RangeQuery } from '../../foundation/cache-codec/index.js';
 import { BatchError } from '../calls/batch-call.js';
@@ -14,7 +15,7 @@ import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
 import { clusterWasReplaced, deadlinePassed } from '../connections/operation.js';
 import { checkOptions, invalidArgument, readChoice, readFlag, readInteger } from '../arguments.js';
-import { decodeString, exactTextOf, encodeKey, type Key } from '../keys-and-values.js';
+import { decodeString, encodeKey, type Key } from '../keys-and-values.js';
 import { clearCall, deleteCall, pageCall, readCall } from './operations.js';
 import { scanPages } from './scan-pages.js';
 
@@ -100,7 +101,7 @@ export async function* scan(
   const query = { prefix, start, end, after, isDescending, count: left, passBytes: PASS_BYTES };
   for await (const keys of isOrdered ? inOrder(deps, query, options) : pagesOf(deps, prefix, options)) {
     for (const key of keys) {
-      if (skipsBinaryKeys && exactTextOf(key) === null) continue;
+      if (skipsBinaryKeys && decodeExactUtf8(key) === null) continue;
       yield isText ? decodeString(key, 0, key.length) : key.slice();
       if (--left === 0) return;
     }

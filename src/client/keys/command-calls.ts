@@ -7,6 +7,7 @@
  */
 import {
   copyBytes,
+  decodeExactUtf8,
   EMPTY_BYTES,
   equalBytes,
   hashBytes,
@@ -33,7 +34,6 @@ import {
   decodeString,
   encodeKey,
   encodeValue,
-  exactTextOf,
   isPlainObject,
   KEY_BYTES_MAX,
   type Key,
@@ -226,7 +226,9 @@ function plainOf(reply: DecodedReply): unknown {
     return 'number' in reply ? String(reply.number) : 'text' in reply ? reply.text : null;
   const { bytes } = reply;
   return (
-    exactTextOf(bytes) ?? { base64: btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join('')) }
+    decodeExactUtf8(bytes) ?? {
+      base64: btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join('')),
+    }
   );
 }
 

@@ -3,13 +3,13 @@
  * loaded, a cached miss, a stale value, and a value with an invalidated tag. The client's own methods and its
  * namespaces share this rule, so they agree on which keys are missing.
  */
-import { copyBytes, EMPTY_BYTES } from '../../foundation/base/index.js';
+import { copyBytes, decodeUtf8, EMPTY_BYTES } from '../../foundation/base/index.js';
 import { decodeEntry, EntryKind, hasEnvelope, type StoredEntry } from '../../foundation/cache-codec/index.js';
 import type { Call, ReplyReader } from '../calls/call.js';
 import { sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
-import { checkKey, lossyTextOf, type Key } from '../keys-and-values.js';
+import { checkKey, type Key } from '../keys-and-values.js';
 import { readCall } from './operations.js';
 import { TagCheck } from './tag-check.js';
 import type { TagState } from './tags.js';
@@ -96,7 +96,7 @@ export function hasKnownTags({ knownTags }: ClientDeps, key: Key): boolean {
 }
 
 function textOf(key: Key): string {
-  return typeof key === 'string' ? key : lossyTextOf(key);
+  return typeof key === 'string' ? key : decodeUtf8(key);
 }
 
 function remainingOf(deps: ClientDeps, options: LiveOptions | undefined): CallOptions | null {
@@ -128,7 +128,7 @@ function replyReaderOf<T, Later>(
   const remaining = remainingOf(deps, options);
   return ({ found, bytes, valueStart, valueEnd, version, ttlMs }, key = EMPTY_BYTES) => {
     // If the value still has tags, they are noted again below.
-    if (started !== null) deps.knownTags.forget(lossyTextOf(key));
+    if (started !== null) deps.knownTags.forget(decodeUtf8(key));
     if (!found) return reader.missing(0);
     const stored = bytes.subarray(valueStart, valueEnd);
     if (!hasEnvelope(stored) || options?.as === 'raw') return reader.bare(stored, version, ttlMs || Infinity);
@@ -140,7 +140,7 @@ function replyReaderOf<T, Later>(
     };
     if (entry.tags.length === 0) return resultOf([]);
     return defer(async () => {
-      const check = started ?? new TagCheck(deps, lossyTextOf(key), { ...options, ...remaining });
+      const check = started ?? new TagCheck(deps, decodeUtf8(key), { ...options, ...remaining });
       return resultOf(await check.statesOf(entry.tags, version));
     });
   };

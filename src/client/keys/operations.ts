@@ -2,6 +2,7 @@
 import {
   concatBytes,
   copyBytes,
+  decodeUtf8,
   encodeUtf8,
   equalBytes,
   QuorateError,
@@ -33,7 +34,7 @@ import {
   type ReadOptions,
 } from '../client-options.js';
 import { errorOf, hasUnknownKeys, writeOperation } from '../connections/operation.js';
-import { lossyTextOf, encodeCallKey, encodeValue, hashTagOf, type Key } from '../keys-and-values.js';
+import { encodeCallKey, encodeValue, hashTagOf, type Key } from '../keys-and-values.js';
 import type { Applied, Entry, Written } from './key-client.js';
 
 export type ValueWithMeta<T> = Pick<Entry<T>, 'value' | 'version' | 'ttlMs'>;
@@ -193,7 +194,7 @@ export const readBytes: ReplyReader<Uint8Array | null> = ({ found, bytes, valueS
   found ? copyBytes(bytes, valueStart, valueEnd) : null;
 /** For a tag's marker. A marker that another client has overwritten with other bytes just matches no value. */
 export const readString: ReplyReader<string | null> = ({ found, bytes, valueStart, valueEnd }) =>
-  found ? lossyTextOf(bytes.subarray(valueStart, valueEnd)) : null;
+  found ? decodeUtf8(bytes, valueStart, valueEnd) : null;
 
 // Operations on several keys in a shard
 

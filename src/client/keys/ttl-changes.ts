@@ -3,7 +3,7 @@
  * as long as its new TTL. A value that shares its key with another version's (../namespaces/shapes.ts) has a lifetime
  * that is measured from the end of the key's TTL, so it must be stored alone to get the new one.
  */
-import { copyBytes } from '../../foundation/base/index.js';
+import { copyBytes, decodeUtf8 } from '../../foundation/base/index.js';
 import {
   decodeEntry,
   decodeShapes,
@@ -16,7 +16,6 @@ import { asOperation } from '../calls/call-errors.js';
 import { sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions } from '../client-options.js';
-import { lossyTextOf } from '../keys-and-values.js';
 import { encodeEntry } from '../value-forms.js';
 import { compareAndSetCall, readBytes, readWithMetaCall, touchCall, transactionCall } from './operations.js';
 import { takeGenerations } from './tags.js';
@@ -54,7 +53,7 @@ export function changeTtl(
         !(await separateShape(deps, change.key, staleMs, before.ttlMs ?? Infinity, remaining))
       )
         return false;
-      const value = { key: lossyTextOf(change.key), ttlMs: change.expiryMs || Infinity };
+      const value = { key: decodeUtf8(change.key), ttlMs: change.expiryMs || Infinity };
       await takeGenerations(
         deps,
         tags.map(({ name }) => name),

@@ -1,5 +1,5 @@
 /** Implements the `Namespace` interface of namespace.ts, and keeps a client's namespaces by name. */
-import { QuorateError } from '../../foundation/base/index.js';
+import { decodeUtf8, QuorateError } from '../../foundation/base/index.js';
 import {
   readName,
   checkFunction,
@@ -18,7 +18,7 @@ import type { ClientDeps } from '../client-deps.js';
 import type { ClientEventMap } from '../client-events.js';
 import { CALL_OPTIONS, callOptionsOf, type CallOptions, type ManyOptions } from '../client-options.js';
 import { clientIsClosed } from '../connections/operation.js';
-import { lossyTextOf, KEY_BYTES_MAX } from '../keys-and-values.js';
+import { KEY_BYTES_MAX } from '../keys-and-values.js';
 import { retryInTurn, type Updater } from '../coordination/transaction.js';
 import { deleteAllButLocks, RANGE_OPTIONS, scan } from '../keys/all-shards.js';
 import type { Applied, Entry, IncrementOptions, Written } from '../keys/key-client.js';
@@ -655,7 +655,7 @@ export class Namespaces {
   onCommand(args: readonly Uint8Array[], isDone: boolean): void {
     for (const argument of args) {
       if (argument.length > KEY_BYTES_MAX) continue;
-      const key = lossyTextOf(argument);
+      const key = decodeUtf8(argument);
       for (const namespace of this.byName.values()) namespace.onCommand(key, isDone);
     }
   }

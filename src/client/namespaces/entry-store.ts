@@ -2,7 +2,7 @@
  * Reads and writes one namespace's entries in the cluster, and keeps the namespace's near cache (its in-process copies)
  * in sync. loading.ts builds on this.
  */
-import { equalBytes, QuorateError } from '../../foundation/base/index.js';
+import { decodeUtf8, equalBytes, QuorateError } from '../../foundation/base/index.js';
 import type { Comparison, StoredEntry } from '../../foundation/cache-codec/index.js';
 import { invalidArgument } from '../arguments.js';
 import type { Call } from '../calls/call.js';
@@ -11,7 +11,7 @@ import { isUnavailable } from '../calls/shard-breakers.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions } from '../client-options.js';
-import { encodeKey, lossyTextOf } from '../keys-and-values.js';
+import { encodeKey } from '../keys-and-values.js';
 import {
   compareAndDeleteCall,
   compareAndSetCall,
@@ -389,7 +389,7 @@ export class EntryStore {
     await this.fitStalePeriod(fullKey, draft, (await granted) ?? Infinity, CUT_MS_MIN, options);
     const isStored = !('applied' in result) || result.applied;
     if (isStored && markers !== undefined && isTooLateFor(deps, markers))
-      await confirmMarkers(deps, markers, { key: lossyTextOf(fullKey), ttlMs: keyTtlOf(draft) });
+      await confirmMarkers(deps, markers, { key: decodeUtf8(fullKey), ttlMs: keyTtlOf(draft) });
     return result;
   }
 
@@ -486,7 +486,7 @@ export class EntryStore {
 
   private noteTags(fullKey: Uint8Array, { tags }: Draft, version?: number): void {
     const { knownTags } = this.deps;
-    if (tags.length > 0 || !knownTags.isEmpty) knownTags.note(lossyTextOf(fullKey), tags, version);
+    if (tags.length > 0 || !knownTags.isEmpty) knownTags.note(decodeUtf8(fullKey), tags, version);
   }
 
   private async fitStalePeriod(

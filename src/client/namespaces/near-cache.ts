@@ -14,6 +14,7 @@
  * until the client's shard map includes that slot migration.
  */
 import {
+  decodeUtf8,
   encodeUtf8,
   MARKER_PREFIX,
   type GroupId,
@@ -24,7 +25,6 @@ import { EventType, type ShardChangesMessage } from '../../foundation/cache-code
 import type { CancelTimer } from '../../foundation/ports/index.js';
 import type { AgeMs } from '../age-clock.js';
 import type { ClientDeps } from '../client-deps.js';
-import { lossyTextOf } from '../keys-and-values.js';
 import { WatchStream, type WatchStreamOwner } from '../watch/watch-stream.js';
 import { HeapSizes, sizeOfString } from './heap-sizes.js';
 import type { PrefetchStats } from './namespace.js';
@@ -309,7 +309,7 @@ export class NearCache implements WatchStreamOwner {
     let isInDoubt = resync || migrated || ended;
     for (const { type, key: bytes, position } of events) {
       if (type === EventType.cleared) isInDoubt = true;
-      const key = lossyTextOf(bytes);
+      const key = decodeUtf8(bytes);
       if (key.startsWith(prefix)) {
         this.onChange(this.copies.get(key.slice(prefix.length)), position.version);
         this.onChange(this.reads.get(key.slice(prefix.length)), position.version);

@@ -2,14 +2,13 @@
  * Reads keys into a near cache before the application asks for them: the keys that are related to a key it has read,
  * and the cluster's hot keys (docs/decisions/0157-sdk-prefetching.md).
  */
-import { encodeUtf8 } from '../../foundation/base/index.js';
+import { decodeExactUtf8, encodeUtf8 } from '../../foundation/base/index.js';
 import { checkOptions, invalidArgument, readInteger } from '../arguments.js';
 import { beforeDeadline, Polling, sharedDeadline } from '../calls/multi-step.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS } from '../client-options.js';
 import { clientIsClosed } from '../connections/operation.js';
-import { exactTextOf } from '../keys-and-values.js';
 import { WatchStream } from '../watch/watch-stream.js';
 import type { EntryStore } from './entry-store.js';
 import { readKey, type NamespaceSettings } from './namespace-options.js';
@@ -156,7 +155,7 @@ export class Prefetching {
       stream.open();
     });
     const keys = await deps.waits.race(listed, signal).finally(() => stream?.close());
-    return keys.flatMap((key) => exactTextOf(key) ?? []);
+    return keys.flatMap((key) => decodeExactUtf8(key) ?? []);
   }
 
   /** Never rejects. Returns null if the key was skipped or its read failed. */

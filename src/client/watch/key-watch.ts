@@ -5,7 +5,14 @@
  * cluster. Once the loop has consumed half of the queue, the stream resumes where it stopped.
  */
 /// <reference lib="esnext.disposable" preserve="true" />
-import { copyBytes, EMPTY_BYTES, QuorateError, toHex, type GroupId } from '../../foundation/base/index.js';
+import {
+  copyBytes,
+  decodeExactUtf8,
+  EMPTY_BYTES,
+  QuorateError,
+  toHex,
+  type GroupId,
+} from '../../foundation/base/index.js';
 import {
   decodeEntry,
   EntryKind,
@@ -22,7 +29,7 @@ import { checkOptions, invalidArgument, readFlag } from '../arguments.js';
 import type { AbortSource } from '../calls/waits.js';
 import type { ClientDeps } from '../client-deps.js';
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
-import { encodeKey, exactTextOf, type Key } from '../keys-and-values.js';
+import { encodeKey, type Key } from '../keys-and-values.js';
 import { decodeInForm, readForm, type ValueForm } from '../value-forms.js';
 import { WatchStream, type WatchStreamOwner } from './watch-stream.js';
 
@@ -427,7 +434,7 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
 
 function textOf(key: Uint8Array): string {
   return (
-    exactTextOf(key) ??
+    decodeExactUtf8(key) ??
     Array.from(key, (byte) => String.fromCharCode(byte < 0x80 ? byte : 0xdc00 + byte)).join('')
   );
 }

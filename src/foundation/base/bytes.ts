@@ -5,6 +5,7 @@
  * throws `ShortBytesError` instead, which decoders report as malformed input.
  */
 import { allocateBytes } from './allocations.js';
+import { decodeUtf8, encodeUtf8Into } from './utf8.js';
 
 export class ShortBytesError extends Error {
   override readonly name = 'ShortBytesError';
@@ -164,27 +165,15 @@ export class ByteWriter {
   /** A string as UTF-8, without a length. */
   utf8(text: string): void {
     this.reserve(text.length * 3);
+    this.length += encodeUtf8Into(text, this.buffer, this.length);
+  }
+
+  /** A string with one byte per character, without a length. For ASCII, it equals `utf8`, but allocates nothing. */
+  latin1(text: string): void {
+    this.reserve(text.length);
     const target = this.buffer;
     let at = this.length;
-    for (let i = 0; i < text.length; i++) {
-      let c = text.codePointAt(i) as number;
-      if (c > 0xffff) i++;
-      if (c >= 0xd800 && c <= 0xdfff) c = 0xfffd; // a lone surrogate has no UTF-8 form
-      if (c < 0x80) target[at++] = c;
-      else if (c < 0x800) {
-        target[at++] = 0xc0 | (c >> 6);
-        target[at++] = 0x80 | (c & 63);
-      } else if (c < 0x10000) {
-        target[at++] = 0xe0 | (c >> 12);
-        target[at++] = 0x80 | ((c >> 6) & 63);
-        target[at++] = 0x80 | (c & 63);
-      } else {
-        target[at++] = 0xf0 | (c >> 18);
-        target[at++] = 0x80 | ((c >> 12) & 63);
-        target[at++] = 0x80 | ((c >> 6) & 63);
-        target[at++] = 0x80 | (c & 63);
-      }
-    }
+    for (let i = 0; i < text.length; i++) target[at++] = text.charCodeAt(i);
     this.length = at;
   }
 
@@ -334,54 +323,6 @@ export function writeU32(b: Uint8Array, at: number, value: number): void {
   b[at + 1] = value >>> 16;
   b[at + 2] = value >>> 8;
   b[at + 3] = value;
-}
-
-/** UTF-8 can't represent a lone surrogate, so two different strings that contain one could encode to the same bytes. */
-export const LONE_SURROGATE = /\p{Surrogate}/u;
-
-/**
- * Decodes UTF-8 as `TextDecoder` does, except that a byte order mark is kept. Malformed sequences, which include
- * overlong forms and surrogates, become U+FFFD. Use `decodeExactUtf8` unless the text is only displayed or is known to
- * be valid.
- */
-export function decodeUtf8(b: Uint8Array, start = 0, end = b.length): string {
-  let text = '';
-  let i = start;
-  while (i < end) {
-    const first = b[i++] as number;
-    if (first < 0x80) {
-      text += String.fromCharCode(first);
-      continue;
-    }
-    const extra = first < 0xc2 || first > 0xf4 ? 0 : first < 0xe0 ? 1 : first < 0xf0 ? 2 : 3;
-    // The second byte's range excludes overlong forms, surrogates and code points above U+10FFFF.
-    let min = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80;
-    let max = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf;
-    let code = first & (0x3f >> extra);
-    let missing = extra;
-    for (; missing > 0 && i < end; missing--, i++) {
-      const next = b[i] as number;
-      if (next < min || next > max) break;
-      code = (code << 6) | (next & 63);
-      min = 0x80;
-      max = 0xbf;
-    }
-    text += extra > 0 && missing === 0 ? String.fromCodePoint(code) : '\ufffd';
-  }
-  return text;
-}
-
-/** Returns null if the bytes aren't valid UTF-8, so different bytes never become the same string. */
-export function decodeExactUtf8(b: Uint8Array, start = 0, end = b.length): string | null {
-  const text = decodeUtf8(b, start, end);
-  return !text.includes('\ufffd') || equalBytes(b, encodeUtf8(text), start, end) ? text : null;
-}
-
-/** A lone surrogate becomes U+FFFD, so check text from users with `LONE_SURROGATE` first. */
-export function encodeUtf8(text: string): Uint8Array {
-  const writer = new ByteWriter(text.length * 3 + 1);
-  writer.utf8(text);
-  return writer.take();
 }
 
 /** The maximum number of arguments for one `String.fromCharCode` call. They are passed on V8's stack. */

@@ -22,7 +22,8 @@
  *
  * The number of strings and each length are a u8 if below 255. Otherwise they are the byte 255 followed by a u32.
  */
-import { ByteReader, ByteWriter, decodeUtf8, encodeUtf8, ShortBytesError } from './bytes.js';
+import { decodeUtf8, encodeUtf8 } from './utf8.js';
+import { ByteReader, ByteWriter, ShortBytesError } from './bytes.js';
 
 /** The names that TYPE returns. A piece stores its type as a 1-based index into this list. */
 export const COLLECTION_TYPES = ['list', 'hash', 'set', 'zset', 'stream'] as const;

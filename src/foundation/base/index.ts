@@ -8,6 +8,7 @@ export * from './tag-markers.js';
 export * from './backoff.js';
 export * from './bounded-queue.js';
 export * from './bytes.js';
+export { decodeExactUtf8, decodeUtf8, encodeUtf8, LONE_SURROGATE } from './utf8.js';
 export * from './recent-texts.js';
 export * from './cluster-version.js';
 export * from './consistency.js';

@@ -6,7 +6,8 @@
  *
  * `database` is 255 if the placement is for a prefix or a key. Only an automatic placement has the last two fields.
  */
-import { encodeUtf8, hashBytes, ShortBytesError, type ByteReader, type ByteWriter } from './bytes.js';
+import { encodeUtf8 } from './utf8.js';
+import { hashBytes, ShortBytesError, type ByteReader, type ByteWriter } from './bytes.js';
 import { slotOfKey, type Slot } from './ids.js';
 
 /** The maximum number of placements that operators add, and that the cluster adds. Every shard map includes them all. */

@@ -3,7 +3,7 @@
  * key that a client holds for a limited time: a lock, a permit, a leadership, a running `idempotent` call, or the right
  * to load a value. It recognizes the results of `idempotent` calls in the same way. These functions affect the results of commands, so changing them needs a new cluster version.
  */
-import { encodeUtf8 } from './bytes.js';
+import { encodeUtf8 } from './utf8.js';
 
 /**
  * A held lock's value starts with this prefix and random hexadecimal digits that identify the owner. If an application

@@ -6,7 +6,8 @@
  *   link:  u8 flags | u16 databases | u32 owner | u64 usedMs | u8 count | (u8 isExact | string16 prefix)…
  *          | u8 count | string16 owned prefix…
  */
-import { type ByteReader, type ByteWriter, encodeUtf8, ShortBytesError } from './bytes.js';
+import { encodeUtf8 } from './utf8.js';
+import { type ByteReader, type ByteWriter, ShortBytesError } from './bytes.js';
 import type { GroupId, Slot } from './ids.js';
 import {
   areSameKeys,

@@ -2,7 +2,8 @@
  * The keys and values by which the server recognizes the markers of the SDK's tags
  * (docs/decisions/0183-what-is-evictable.md). This affects what is evicted, so changing it needs a new cluster version.
  */
-import { concatBytes, encodeUtf8 } from './bytes.js';
+import { encodeUtf8 } from './utf8.js';
+import { concatBytes } from './bytes.js';
 import { MalformedMessage, WireReader } from './protobuf/wire-reader.js';
 
 export const MARKER_PREFIX = 'quorate:tag:';

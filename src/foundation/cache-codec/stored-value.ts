@@ -1,5 +1,5 @@
 /** The bytes that the SDK stores for a value: bare text, or an envelope (docs/decisions/0119-sdk-values.md). */
-import { concatBytes, equalBytes } from '../base/index.js';
+import { concatBytes, decodeExactUtf8, equalBytes } from '../base/index.js';
 import { MalformedMessage, WireReader } from '../base/protobuf/index.js';
 import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js';
 
@@ -16,7 +16,6 @@ const BUILT_IN_CODECS = ['string', 'number', 'bytes', 'json', 'structured', 'msg
 /** The limit on a compressed payload's original size. Every reader accepts this much. */
 export const INFLATED_BYTES_MAX = 256 * 1024 * 1024;
 const NUMBER_LENGTH_MAX = 25;
-const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** Whether the bytes start like an envelope. Only `decodeEntry` tells whether they are one. */
 export function hasEnvelope(bytes: Uint8Array): boolean {
@@ -79,12 +78,8 @@ function namesBuiltInCodec(bytes: Uint8Array): boolean {
  * otherwise a string. If the bytes aren't valid UTF-8, the result is a copy of them.
  */
 export function decodeBareValue(bytes: Uint8Array): string | number | bigint | Uint8Array {
-  let text: string;
-  try {
-    text = strictDecoder.decode(bytes);
-  } catch {
-    return new Uint8Array(bytes);
-  }
+  const text = decodeExactUtf8(bytes);
+  if (text === null) return new Uint8Array(bytes);
   return parseStoredNumber(text) ?? text;
 }
 

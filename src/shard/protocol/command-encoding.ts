@@ -436,7 +436,7 @@ export function encodeCall(w: ByteWriter, command: CallTarget, args: Arguments, 
 /** Appends an ASCII argument. */
 export function putWord(w: ByteWriter, word: string): void {
   w.u32(word.length);
-  w.utf8(word);
+  w.latin1(word);
 }
 
 const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);

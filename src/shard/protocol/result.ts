@@ -227,7 +227,7 @@ export function putDouble(w: ByteWriter, value: number): void {
   }
   const text = formatDouble(value);
   w.u8(text.length);
-  w.utf8(text);
+  w.latin1(text);
 }
 
 export function putBytes(w: ByteWriter, source: Uint8Array, start = 0, end = source.length): void {
@@ -243,7 +243,7 @@ export function putBytes(w: ByteWriter, source: Uint8Array, start = 0, end = sou
 export function putString(w: ByteWriter, text: string): void {
   w.u8(Tag.bytes);
   w.u32(text.length);
-  w.utf8(text);
+  w.latin1(text);
 }
 
 /** Starts an array; `count` results follow. */
@@ -294,7 +294,7 @@ export function endReply(w: ByteWriter, begunAt: number): void {
 export function putText(w: ByteWriter, text: string): void {
   w.u8(Tag.text);
   w.u8(text.length);
-  w.utf8(text);
+  w.latin1(text);
 }
 
 export function putError(w: ByteWriter, error: KvError): void {

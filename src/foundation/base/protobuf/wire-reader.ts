@@ -9,7 +9,8 @@
  * - Unknown fields are skipped without being parsed and groups are rejected, so nesting is never deeper than in the
  *   known message types.
  */
-import { decodeExactUtf8, EMPTY_BYTES } from '../bytes.js';
+import { decodeExactUtf8 } from '../utf8.js';
+import { EMPTY_BYTES } from '../bytes.js';
 import { WireType } from './wire-writer.js';
 
 /** Longer lists are rejected, because each item needs an object that may be larger than its encoded bytes. */

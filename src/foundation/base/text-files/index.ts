@@ -2,7 +2,7 @@
  * Reads the text of the files that users write, such as settings, secrets and certificates. The caller reads the bytes.
  * The functions throw if a file is unusable, and `whyUnusable` words that error or the file system's.
  */
-import { decodeExactUtf8 } from '../bytes.js';
+import { decodeExactUtf8 } from '../utf8.js';
 import { isError } from '../errors/index.js';
 
 const NOT_UTF8 = 'the file is not UTF-8 text; if it is UTF-16 or Latin-1, save it as UTF-8';

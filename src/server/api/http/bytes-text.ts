@@ -1,9 +1,7 @@
 /** Converts bytes to and from the HTTP API's encodings: UTF-8, Base64 and percent-encoding. */
-import { ByteWriter, encodeUtf8 } from '../../../foundation/base/index.js';
+import { ByteWriter, decodeExactUtf8, encodeUtf8 } from '../../../foundation/base/index.js';
 
 const DIGITS = encodeUtf8('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/');
-/** The built-in decoder. Values can be megabytes long, and `decodeUtf8` is too slow for that. */
-const UTF8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const PERCENT = 0x25;
 
 /** Each character's value, or -1 if it isn't a Base64 digit. */
@@ -45,20 +43,11 @@ export function fromPercentEncoding(text: string): Uint8Array | null {
   return w.take();
 }
 
-/** Decodes UTF-8. Returns null if the bytes are not valid UTF-8. */
-export function textOf(bytes: Uint8Array): string | null {
-  try {
-    return UTF8.decode(bytes);
-  } catch {
-    return null;
-  }
-}
-
 /**
  * Returns an object with one field. It is `key` or `value` if the bytes are UTF-8, and otherwise `keyBase64` or
  * `valueBase64`.
  */
 export function bytesField(name: 'key' | 'value', bytes: Uint8Array): Record<string, string> {
-  const text = textOf(bytes);
+  const text = decodeExactUtf8(bytes);
   return text !== null ? { [name]: text } : { [`${name}Base64`]: bytes.toBase64() };
 }

@@ -4,8 +4,8 @@
  */
 import * as z from 'zod';
 
-import { LONE_SURROGATE, QuorateError } from '../../../foundation/base/index.js';
-import { fromPercentEncoding, textOf } from './bytes-text.js';
+import { decodeExactUtf8, LONE_SURROGATE, QuorateError } from '../../../foundation/base/index.js';
+import { fromPercentEncoding } from './bytes-text.js';
 import { unknownField } from './route.js';
 
 /**
@@ -55,7 +55,7 @@ function checkParts(bytes: Uint8Array): void {
 
 function parse(bytes: Uint8Array): unknown {
   if (bytes.length === 0) return {};
-  const text = textOf(bytes) ?? '';
+  const text = decodeExactUtf8(bytes) ?? '';
   let body: unknown;
   try {
     body = JSON.parse(text);
@@ -111,7 +111,7 @@ export function readQuery(schema: z.ZodObject, query: string): object {
  * Converts a parameter to its JSON equivalent. Text that can't be converted is left as is, and fails validation later.
  */
 function parameterOf(field: z.core.$ZodType, bytes: Uint8Array): unknown {
-  const text = field instanceof z.ZodCustom ? null : textOf(bytes);
+  const text = field instanceof z.ZodCustom ? null : decodeExactUtf8(bytes);
   if (text === null) return bytes;
   if (field instanceof z.ZodBoolean && (text === 'true' || text === 'false')) return text === 'true';
   return field instanceof z.ZodNumber && /^-?\d+(\.\d+)?$/.test(text) ? Number(text) : text;

@@ -4,6 +4,7 @@
  */
 import {
   allocateBytes,
+  decodeExactUtf8,
   ERROR_REASONS,
   isBytes,
   type ErrorReason,
@@ -16,7 +17,6 @@ import type {
   HttpStream,
   Timers,
 } from '../../../foundation/ports/index.js';
-import { textOf } from './bytes-text.js';
 import { FILE_TYPES, object, oneOf, text } from './route.js';
 
 /**
@@ -202,7 +202,7 @@ const UTF8 = new TextEncoder();
 
 /** Yields the JSON of an object with these fields plus `value`, or `valueBase64` if the bytes aren't UTF-8, in slices. */
 export function* jsonWithValue(fields: object, value: Uint8Array): Generator<string, void> {
-  const text = textOf(value);
+  const text = decodeExactUtf8(value);
   const { length } = text ?? value;
   let piece = `${JSON.stringify(fields).slice(0, -1)},"${text === null ? 'valueBase64' : 'value'}":"`;
   for (let at = 0; ; piece = '') {

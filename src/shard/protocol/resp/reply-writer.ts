@@ -3,6 +3,7 @@
  * appends one reply, or a reply's header, to a writer. Only the functions that take strings allocate memory, and they
  * are used only for errors and rare commands.
  */
+import { textBytes } from '../../../foundation/base/protobuf/index.js';
 import {
   assert,
   ByteReader,
@@ -71,7 +72,7 @@ function writeHeader(w: ByteWriter, kind: number, value: number): void {
 /** `text` is ASCII without line breaks. */
 export function writeSimple(w: ByteWriter, text: string): void {
   w.u8(STATUS);
-  writeLatin1(w, text);
+  w.latin1(text);
   writeLineEnd(w);
 }
 
@@ -90,7 +91,7 @@ export function oneLine(text: string): string {
 /** Like `writeError`, for messages that quote a client's bytes. Each character is one byte. */
 export function writeErrorBytes(w: ByteWriter, text: string): void {
   w.u8(ERROR);
-  writeLatin1(w, oneLine(text));
+  w.latin1(oneLine(text));
   writeLineEnd(w);
 }
 
@@ -100,7 +101,7 @@ export function writeInt(w: ByteWriter, value: number): void {
 
 function writeBigInt(w: ByteWriter, value: bigint): void {
   w.u8(INTEGER);
-  writeLatin1(w, value.toString());
+  w.latin1(value.toString());
   writeLineEnd(w);
 }
 
@@ -122,7 +123,7 @@ export function writeBulkText(w: ByteWriter, text: string): void {
 /** A bulk string; each character of `text` is one byte. */
 export function writeBulkBytes(w: ByteWriter, text: string): void {
   writeHeader(w, BULK, text.length);
-  writeLatin1(w, text);
+  w.latin1(text);
   writeLineEnd(w);
 }
 
@@ -130,7 +131,7 @@ export function writeBulkBytes(w: ByteWriter, text: string): void {
 export function writeDouble(w: ByteWriter, version: RespVersion, value: number | string): void {
   if (version === 2) return writeBulkText(w, String(value));
   w.u8(DOUBLE);
-  writeLatin1(w, String(value));
+  w.latin1(String(value));
   writeLineEnd(w);
 }
 
@@ -152,23 +153,16 @@ export function writeVerbatimPieces(
     version === 3 ? VERBATIM : BULK,
     pieces.reduce((sum, { length }) => sum + length, prefix.length),
   );
-  writeLatin1(w, prefix);
+  w.latin1(prefix);
   for (const piece of pieces) w.bytes(piece);
   writeLineEnd(w);
 }
 
 function writeBulkOf(w: ByteWriter, kind: number, prefix: string, text: string): void {
-  let bytes = prefix.length;
-  if (!/[^\0-\x7f]/.test(text)) bytes += text.length;
-  else for (const character of text) bytes += utf8Length(character.codePointAt(0) as number);
-  writeHeader(w, kind, bytes);
-  writeLatin1(w, prefix);
+  writeHeader(w, kind, prefix.length + textBytes(text));
+  w.latin1(prefix);
   w.utf8(text);
   writeLineEnd(w);
-}
-
-function utf8Length(codePoint: number): number {
-  return codePoint < 0x80 ? 1 : codePoint < 0x800 ? 2 : codePoint < 0x10000 ? 3 : 4;
 }
 
 export function writeNull(w: ByteWriter, version: RespVersion): void {
@@ -215,14 +209,6 @@ export function writeMap(w: ByteWriter, version: RespVersion, pairs: number): vo
 /** Header of a set of `count` members; an array in RESP2. */
 export function writeSet(w: ByteWriter, version: RespVersion, count: number): void {
   writeHeader(w, version === 3 ? SET : ARRAY, count);
-}
-
-function writeLatin1(w: ByteWriter, text: string): void {
-  w.reserve(text.length);
-  const out = w.buffer;
-  let at = w.length;
-  for (let i = 0; i < text.length; i++) out[at++] = text.charCodeAt(i);
-  w.length = at;
 }
 
 // Encodes the state machine's results (shard/protocol/result.ts) as RESP replies.

@@ -7,6 +7,7 @@ import {
   copyInto,
   decodeExactUtf8,
   decodeUtf8,
+  encodeUtf8,
   Slab,
 } from '../../../../src/foundation/base/index.js';
 
@@ -86,4 +87,17 @@ it('E267 UTF-8 is decoded as the standard requires, for all sequences of boundar
     }
   }
   expect(wrong).toEqual([]);
+});
+
+it('a byte order mark is an ordinary character', () => {
+  const bytes = encodeUtf8('\ufeffa');
+  expect([...bytes]).toEqual([0xef, 0xbb, 0xbf, 0x61]);
+  expect([decodeUtf8(bytes), decodeExactUtf8(bytes)]).toEqual(['\ufeffa', '\ufeffa']);
+});
+
+it('a writer appends UTF-8 beyond its capacity, with U+FFFD for a lone surrogate', () => {
+  const w = new ByteWriter(1);
+  w.u8(1);
+  w.utf8('é\ud800😀');
+  expect(w.take().toHex()).toBe('01c3a9efbfbdf09f9880');
 });
