@@ -15,7 +15,6 @@ import {
   QuorateError,
   SLOT_COUNT,
   slotOfKey,
-  toHex,
   type Slot,
 } from '../foundation/base/index.js';
 import type { Entropy } from '../foundation/ports/index.js';
@@ -206,7 +205,7 @@ const PREFIX_BYTES = encodeUtf8(OWNER_PREFIX);
 
 /** The server recognizes this value, and never evicts its key (foundation/base/lease-values.ts). */
 export function drawLockValue(entropy: Entropy): Uint8Array {
-  return encodeUtf8(OWNER_PREFIX + toHex(entropy.bytes(OWNER_DIGITS / 2)));
+  return encodeUtf8(OWNER_PREFIX + entropy.bytes(OWNER_DIGITS / 2).toHex());
 }
 
 export function withHolder(owner: Uint8Array, token: number, name: string): Uint8Array {

@@ -1,5 +1,5 @@
 import { createSha1 } from '../../src/adapters/hashes.js';
-import { ByteWriter, fromHex } from '../../src/foundation/base/index.js';
+import { ByteWriter } from '../../src/foundation/base/index.js';
 import { beginScript, putValue, type Script } from '../../src/shard/protocol/index.js';
 import { CompiledScripts, ScriptRunner } from '../../src/shard/kv/index.js';
 
@@ -9,7 +9,10 @@ export const scriptRunner = new ScriptRunner(compiledScripts);
 
 export function scriptOf(source: string): Script {
   const text = Buffer.from(source);
-  return { digest: String.fromCharCode(...fromHex(createSha1().update(text).digest('hex'))), text };
+  return {
+    digest: String.fromCharCode(...Uint8Array.fromHex(createSha1().update(text).digest('hex'))),
+    text,
+  };
 }
 
 /** The state machine's command for a script. */

@@ -1,6 +1,6 @@
 /** Implements the storage interfaces (foundation/ports/) for `--storage memory`, without a data directory. */
 import { posix } from 'node:path';
-import { assert, copyBytes, toHex } from '../../foundation/base/index.js';
+import { assert, copyBytes } from '../../foundation/base/index.js';
 import type {
   AuditFiles,
   ColdDisk,
@@ -340,16 +340,16 @@ function createMemoryColdDisk(): ColdDisk {
   /** Keyed by hex strings, which sort in the same order as the bytes. */
   const records = new Map<string, Uint8Array>();
   return {
-    get: (key) => records.get(toHex(key)) ?? null,
+    get: (key) => records.get(key.toHex()) ?? null,
     write(writes, done) {
       for (const { key, value } of writes) {
-        if (value === null) records.delete(toHex(key));
-        else records.set(toHex(key), copyBytes(value));
+        if (value === null) records.delete(key.toHex());
+        else records.set(key.toHex(), copyBytes(value));
       }
       setImmediate(done, null);
     },
     clear(gte, lt, done) {
-      const [first, end] = [toHex(gte), toHex(lt)];
+      const [first, end] = [gte.toHex(), lt.toHex()];
       for (const key of records.keys()) if (key >= first && key < end) records.delete(key);
       setImmediate(done, null);
     },

@@ -4,7 +4,7 @@
  * network.
  */
 import { readFileSync } from 'node:fs';
-import { toHex, type MetricsRegistry, type MonoMs } from '../../foundation/base/index.js';
+import { type MetricsRegistry, type MonoMs } from '../../foundation/base/index.js';
 import {
   CHALLENGE_BYTES,
   encodeTokenId,
@@ -102,7 +102,7 @@ export abstract class Keyring implements NodeAuthenticator {
 
   nodePassword(): string | null {
     const { secret } = this.#credentials;
-    return secret?.stage === 'agreed' ? toHex(mac(secret.key, 'node password')) : null;
+    return secret?.stage === 'agreed' ? mac(secret.key, 'node password').toHex() : null;
   }
 
   setCredentials(credentials: NodeCredentials): void {

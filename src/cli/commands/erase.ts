@@ -1,7 +1,7 @@
 /** `quorate erase`: erases deleted values from the files of all nodes now. */
 import type { Command } from 'commander';
 
-import { count, numbered, QuorateError, toHex } from '../../foundation/base/index.js';
+import { count, numbered, QuorateError } from '../../foundation/base/index.js';
 import { Interrupt, isAccessError, orFailure } from '../../operations/cluster.js';
 import type { NodeErasure } from '../../foundation/ports/index.js';
 import { alignColumns, indent } from '../output/tables.js';
@@ -77,7 +77,7 @@ async function follow(
 ): Promise<readonly NodeErasure[]> {
   const { ports } = run;
   const untilMs = ports.monoMs() + run.timeoutMs;
-  const id = toHex(ports.entropy.bytes(8));
+  const id = ports.entropy.bytes(8).toHex();
   let { nodes } = await run.call('erase', { action: 'start', id }, CALL_MS);
   // The nodes don't respond at the same instant, so a replica that moves could be missed by a single poll.
   for (let finalPolls = 0, failures = 0; finalPolls < 2 && ports.monoMs() < untilMs;) {

@@ -7,7 +7,7 @@
  * These calls bypass the dispatcher, because they need none of its deadlines and circuit breakers, and would hold up its
  * queues.
  */
-import { copyBytes, isTransient, QuorateError, toHex, type MonoMs } from '../../foundation/base/index.js';
+import { copyBytes, isTransient, QuorateError, type MonoMs } from '../../foundation/base/index.js';
 import {
   decodeReply,
   errorOfReply,
@@ -159,7 +159,7 @@ export class BlockingCalls {
     const onLate = (): Error => (late = deadlinePassed('behind earlier calls', ''));
     try {
       await this.unsent.run(
-        toHex(command.keys[0] as Uint8Array),
+        (command.keys[0] as Uint8Array).toHex(),
         (turn) => this.within(turn, polling.waitMs, onLate, signal),
         async () => {
           let hasTime = true;

@@ -2,7 +2,7 @@
  * Optimistic transactions. The application's function reads keys and queues writes. The cluster then applies all writes
  * atomically, provided that none of the keys that were read have changed. Otherwise the function runs again.
  */
-import { QuorateError, toHex } from '../../foundation/base/index.js';
+import { QuorateError } from '../../foundation/base/index.js';
 import { EntryKind, type StoredEntry } from '../../foundation/cache-codec/index.js';
 import { runCallback } from '../calls/call-errors.js';
 import type { Call } from '../calls/call.js';
@@ -159,7 +159,7 @@ export async function update<T>(
     );
     return applied ? { result: decodeInForm(deps.formats, coded, form) as T } : null;
   };
-  return retryInTurn(deps, queue, toHex(bytes), call, attempt);
+  return retryInTurn(deps, queue, bytes.toHex(), call, attempt);
 }
 
 /** Waits for this process's earlier updates of the key, and then repeats `attempt` until it has no conflict. */
@@ -270,6 +270,6 @@ class Attempt implements Transaction {
         'INVALID_ARGUMENT',
         'the transaction has already finished; await all of its calls inside the transaction function',
       );
-    return toHex(key);
+    return key.toHex();
   }
 }

@@ -4,7 +4,7 @@
  * The first window length counts in the key itself, and a *claim* beside the key records that length. Any other length counts
  * in a *side counter*. A length never uses the key while its side counter exists, so it has one counter at a time.
  */
-import { concatBytes, encodeUtf8, slotOfKey, toHex } from '../../foundation/base/index.js';
+import { concatBytes, encodeUtf8, slotOfKey } from '../../foundation/base/index.js';
 import { CacheSetCondition, type Comparison } from '../../foundation/cache-codec/index.js';
 import type { AgeMs } from '../age-clock.js';
 import type { Call } from '../calls/call.js';
@@ -56,7 +56,7 @@ export class WindowCounters {
   /** Adds `cost` to the counter of the current window, and starts a window if there is none. */
   async count(key: Uint8Array, lengthMs: number, cost: number, options: SharedDeadline): Promise<Counted> {
     const window = windowOf(key, lengthMs);
-    const id = key.length <= REMEMBERED_KEY_BYTES_MAX ? `${lengthMs} ${toHex(key)}` : null;
+    const id = key.length <= REMEMBERED_KEY_BYTES_MAX ? `${lengthMs} ${key.toHex()}` : null;
     for (;;) {
       const choice = this.recall(id) ?? (await this.choose(window, options));
       const sentAt = this.deps.ageClock.nowMs();

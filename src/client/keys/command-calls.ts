@@ -227,7 +227,7 @@ function plainOf(reply: DecodedReply): unknown {
   const { bytes } = reply;
   return (
     decodeExactUtf8(bytes) ?? {
-      base64: btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join('')),
+      base64: bytes.toBase64(),
     }
   );
 }

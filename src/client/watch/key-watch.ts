@@ -10,7 +10,6 @@ import {
   decodeExactUtf8,
   EMPTY_BYTES,
   QuorateError,
-  toHex,
   type GroupId,
 } from '../../foundation/base/index.js';
 import {
@@ -335,11 +334,11 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     if (type === EventType.cleared) this.forgetLeases(shard);
     if (!this.showsInternalKeys && INTERNAL_KEY.test(textOf(key))) return false;
     if (name === LEASE_EVENT) {
-      this.leases.set(toHex(key), shard);
+      this.leases.set(key.toHex(), shard);
       return false;
     }
-    if (this.leases.size === 0 || !this.leases.has(toHex(key))) return TYPE_NAMES.has(type);
-    if (type !== EventType.touched) this.leases.delete(toHex(key));
+    if (this.leases.size === 0 || !this.leases.has(key.toHex())) return TYPE_NAMES.has(type);
+    if (type !== EventType.touched) this.leases.delete(key.toHex());
     return type === EventType.set;
   }
 

@@ -20,7 +20,6 @@ import {
   IN_MEMORY_PREFIX,
   isAddress,
   isInMemory,
-  toHex,
   type ErrorReason,
   type MonoMs,
   type NodeId,
@@ -476,7 +475,7 @@ export class UninitializedNode {
 
   private decide(pendingInit: PendingInit, instances: readonly Instance[]): void {
     pendingInit.decided = true;
-    const clusterId = (this.isInMemory ? IN_MEMORY_PREFIX : '') + toHex(this.deps.entropy.bytes(8));
+    const clusterId = (this.isInMemory ? IN_MEMORY_PREFIX : '') + this.deps.entropy.bytes(8).toHex();
     const { firstUsers, declared } = this.deps;
     const planned = planGenesis({
       clusterId,

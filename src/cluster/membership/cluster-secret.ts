@@ -6,7 +6,7 @@
  *
  * Invariant: a secret is durable before the authenticator gets it.
  */
-import { equalBytes, toHex, type Fatal, type NodeId, numbered } from '../../foundation/base/index.js';
+import { equalBytes, type Fatal, type NodeId, numbered } from '../../foundation/base/index.js';
 import { SECRET_KEY_BYTES, type RecordCipher } from '../../replication/codec/index.js';
 import type {
   ClusterSecret,
@@ -168,5 +168,5 @@ function nextSecret(own: ClusterSecret, others: readonly (ClusterSecret | null)[
  * node, because a node that lost its file generates a new one.
  */
 function precedes(a: ClusterSecret, b: ClusterSecret): boolean {
-  return a.drawnBy === b.drawnBy ? toHex(a.key) < toHex(b.key) : a.drawnBy < b.drawnBy;
+  return a.drawnBy === b.drawnBy ? a.key.toHex() < b.key.toHex() : a.drawnBy < b.drawnBy;
 }

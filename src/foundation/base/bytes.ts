@@ -347,11 +347,6 @@ export function decodeLatin1(bytes: Uint8Array, start = 0, end = bytes.length): 
 
 const HEX_BYTES = Array.from({ length: 256 }, (_, byte) => byte.toString(16).padStart(2, '0'));
 
-/** Encodes each byte as two lowercase hexadecimal digits. */
-export function toHex(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => HEX_BYTES[byte]).join('');
-}
-
 /** Formats 32 bits as eight hexadecimal digits. `toString(16)` is slow for numbers that V8 represents as doubles. */
 export function hex32(value: number): string {
   let text = '';
@@ -401,11 +396,6 @@ export class Scratch {
     if (count > this.kept.length) this.kept = allocateBytes(Math.min(this.keptBytesMax, count * 2));
     return this.kept.subarray(0, count);
   }
-}
-
-/** The caller must ensure that the text consists of pairs of hexadecimal digits. */
-export function fromHex(text: string): Uint8Array {
-  return Uint8Array.from(text.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
 }
 
 /**

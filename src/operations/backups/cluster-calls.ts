@@ -7,7 +7,6 @@ import {
   KeyPlacements,
   META_GROUP,
   hasSlots,
-  toHex,
   type GroupId,
   type NodeId,
 } from '../../foundation/base/index.js';
@@ -92,7 +91,7 @@ export class ClusterCalls {
 
   /** Returns a random id in hexadecimal. */
   randomId(bytes = 16): string {
-    return toHex(this.admin.ports.entropy.bytes(bytes));
+    return this.admin.ports.entropy.bytes(bytes).toHex();
   }
 
   async placements(): Promise<KeyPlacements> {

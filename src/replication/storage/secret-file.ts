@@ -3,7 +3,7 @@
  * the log, so that it survives log corruption and an operator can delete it. With encryption at rest, it is encrypted
  * with the master key, so that a server's processes can share it.
  */
-import { fromHex, decodeUtf8, toHex, encodeUtf8, equalBytes } from '../../foundation/base/index.js';
+import { decodeUtf8, encodeUtf8, equalBytes } from '../../foundation/base/index.js';
 import {
   SECRET_STAGES,
   type ClusterSecret,
@@ -65,7 +65,7 @@ export function encodeSecretFile(
   { clusterId, stage, drawnBy, key }: ClusterSecret,
   crc32: Crc32,
 ): Uint8Array {
-  const text = `quorate cluster secret 1\ncluster ${clusterId}\nstage ${stage}\ndrawn by ${drawnBy}\nkey ${toHex(key)}\n`;
+  const text = `quorate cluster secret 1\ncluster ${clusterId}\nstage ${stage}\ndrawn by ${drawnBy}\nkey ${key.toHex()}\n`;
   return encodeUtf8(`${text}crc32 ${crc32(encodeUtf8(text))}\n`);
 }
 
@@ -73,6 +73,6 @@ export function decodeSecretFile(bytes: Uint8Array, crc32: Crc32): ClusterSecret
   const [, clusterId = '', stageName, drawnBy, key = ''] = LINES.exec(decodeUtf8(bytes)) ?? [];
   const stage = SECRET_STAGES.find((known) => known === stageName);
   if (stage === undefined) return null;
-  const secret = { clusterId, stage, drawnBy: Number(drawnBy), key: fromHex(key) };
+  const secret = { clusterId, stage, drawnBy: Number(drawnBy), key: Uint8Array.fromHex(key) };
   return equalBytes(encodeSecretFile(secret, crc32), bytes) ? secret : null;
 }

@@ -7,7 +7,6 @@
  * the last `poll`, and a login between `beginOwnChange` and its end.
  */
 import {
-  ByteWriter,
   decodeUtf8,
   encodeUtf8,
   type CorrelationIds,
@@ -419,7 +418,6 @@ function isLocal({ address }: Client): boolean {
   return isLoopback(splitAddress(address).host.replace(/^::ffff:/, ''));
 }
 
-const BASE64 = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/';
 const COLON = 0x3a;
 
 /**
@@ -429,22 +427,10 @@ const COLON = 0x3a;
 export function credentialsOf(header: string): Credentials | null {
   const token = /^bearer +(\S{1,4096})$/i.exec(header)?.[1];
   if (token !== undefined) return { user: DEFAULT_USER, secret: encodeUtf8(token) };
-  const bytes = decodeBase64(/^basic +([a-z0-9+/]{1,4096})={0,2}$/i.exec(header)?.[1] ?? '');
+  const digits = /^basic +([a-z0-9+/]{1,4096})={0,2}$/i.exec(header)?.[1] ?? '';
+  // A single digit after the last group of four holds no whole byte, and would make the library throw.
+  const bytes = Uint8Array.fromBase64(digits.length % 4 === 1 ? digits.slice(0, -1) : digits);
   const colon = bytes.indexOf(COLON);
   if (colon < 0) return null;
   return { user: decodeUtf8(bytes, 0, colon) || DEFAULT_USER, secret: bytes.subarray(colon + 1) };
-}
-
-function decodeBase64(text: string): Uint8Array {
-  const w = new ByteWriter(text.length);
-  let bits = 0;
-  let bitCount = 0;
-  for (const character of text) {
-    bits = (bits << 6) | BASE64.indexOf(character);
-    bitCount += 6;
-    if (bitCount < 8) continue;
-    bitCount -= 8;
-    w.u8((bits >> bitCount) & 0xff);
-  }
-  return w.take();
 }

@@ -2,7 +2,7 @@
  * Computes the next user table from the current one and an administrator's request. A request is applied atomically,
  * and never leaves the cluster without a user who can manage users.
  */
-import { encodeUtf8, QuorateError, toHex } from '../../foundation/base/index.js';
+import { encodeUtf8, QuorateError } from '../../foundation/base/index.js';
 import type { Clock, Entropy, PasswordHasher, UsersRequest } from '../../foundation/ports/index.js';
 import { ACTIONS } from './actions.js';
 import { ADMIN_DETAILS_LENGTH_MAX } from './audit-trail.js';
@@ -76,7 +76,7 @@ export function firstTable(password: string, deps: ChangeDeps, done: Done): void
  */
 export function changeTable(table: UserTable, change: UserChange, deps: ChangeDeps, done: Done): void {
   const known = usersOf(table).find(({ name }) => name === change.name) ?? blankUser(change.name);
-  const user = { ...known, salt: known.salt || toHex(deps.entropy.bytes(SALT_BYTES)) };
+  const user = { ...known, salt: known.salt || deps.entropy.bytes(SALT_BYTES).toHex() };
   const words = change.rules ?? [];
   const passwordWords = words.filter(isPasswordWord);
   if (words.join(' ').length > RULES_LENGTH_MAX || passwordWords.length > LIST_LENGTH_MAX) {
@@ -88,7 +88,7 @@ export function changeTable(table: UserTable, change: UserChange, deps: ChangeDe
   }
   hashPasswords(passwordWords, user, deps.passwords, (hashes) => {
     const token =
-      change.action === 'createToken' ? TOKEN_PREFIX + toHex(deps.entropy.bytes(TOKEN_BYTES)) : '';
+      change.action === 'createToken' ? TOKEN_PREFIX + deps.entropy.bytes(TOKEN_BYTES).toHex() : '';
     let next: UserTable;
     try {
       next = apply(table, change, { user, hashes, token }, deps);

@@ -75,7 +75,7 @@ export class ScriptStore extends ScriptCache<StoredScript> implements BusListene
   findByDigest(digest: string): Script | undefined {
     return (
       this.functions.findByDigest(digest) ??
-      this.find(Array.from(digest, (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join(''))
+      this.find(Uint8Array.from(digest, (byte) => byte.charCodeAt(0)).toHex())
     );
   }
 

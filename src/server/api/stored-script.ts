@@ -1,5 +1,5 @@
 /** What a node knows about a script or a function before it sends it to a shard. */
-import { decodeUtf8, fromHex } from '../../foundation/base/index.js';
+import { decodeUtf8 } from '../../foundation/base/index.js';
 import type { Script } from '../../shard/protocol/index.js';
 import type { CreateSha1 } from '../../foundation/ports/index.js';
 import { needsOf, type ScriptNeeds } from './script-needs.js';
@@ -27,7 +27,7 @@ export function describeScript(
   mayWrite = false,
 ): StoredScript {
   const name = createSha1().update(text).digest('hex');
-  const digest = String.fromCharCode(...fromHex(name));
+  const digest = String.fromCharCode(...Uint8Array.fromHex(name));
   const source = decodeUtf8(text, 0, text.length);
   return {
     name,

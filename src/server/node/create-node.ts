@@ -17,7 +17,6 @@ import {
   KNOWN_VERSIONS,
   knowsVersion,
   QuorateError,
-  toHex,
   UnknownVersionError,
   type Fatal,
   type GroupId,
@@ -138,7 +137,7 @@ class QuorateNode implements Node {
     const clients = settings.resp.map(({ address }) => address);
     this.reservation = new PortReservation(ports.streams, clients);
     this.addressProblems = new AddressProblems(ports.clock, ports.logger);
-    this.nonce = toHex(ports.entropy.bytes(8));
+    this.nonce = ports.entropy.bytes(8).toHex();
     // A server that isn't a member yet has only its own clock.
     const clusterTime = {
       wallMs: () => (this.clusterNode?.host.clusterClock.forValidity ?? ports.clock).wallMs(),
@@ -229,7 +228,7 @@ class QuorateNode implements Node {
    */
   private startOver(store: LogStore, done: (error: Error | null) => void): void {
     this.ports.logger.warn("this data directory's node was removed; deleting its data to join as a new node");
-    resetIdentity(store, toHex(this.ports.entropy.bytes(8)));
+    resetIdentity(store, this.ports.entropy.bytes(8).toHex());
     this.opening = true;
     store.flush((flushError) =>
       store.close((closeError) => {
@@ -387,7 +386,7 @@ class QuorateNode implements Node {
     const { membership } = identity;
     if (identity.instanceId === null) store.forgetLostReplicas();
     const prefix = this.settings.storage === 'memory' ? IN_MEMORY_PREFIX : '';
-    const instanceId = identity.instanceId ?? prefix + toHex(this.ports.entropy.bytes(8));
+    const instanceId = identity.instanceId ?? prefix + this.ports.entropy.bytes(8).toHex();
     const storedBoot = values.get(VALUE_BOOT);
     this.bootNumber = (storedBoot === undefined ? 0 : decodeNumber(storedBoot)) + 1;
     // If part of the log was lost, the latest boot number may have been lost with it. Use the wall clock time then,

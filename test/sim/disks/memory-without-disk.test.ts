@@ -1,6 +1,6 @@
 /** What a node with `--storage memory` holds besides its tables, and what still works without checkpoints. */
 import { expect, onTestFinished, test, vi } from 'vitest';
-import { Prng, toHex } from '../../../src/foundation/base/index.js';
+import { Prng } from '../../../src/foundation/base/index.js';
 import { ReplicaCheckpoints } from '../../../src/replication/group/snapshots/replica-checkpoints.js';
 import { inMemoryLogBytes, memoryPlan } from '../../../src/foundation/settings/index.js';
 import type { Machine } from '../world/cluster.js';
@@ -14,7 +14,7 @@ const ROUND_KEYS = 8;
 /** A round of writes may come on top, before the replica looks at its log again. */
 const RECENT_BYTES = inMemoryLogBytes(memoryPlan(MEMORY_MAX), 2) + ROUND_KEYS * VALUE_BYTES;
 const prng = new Prng(1);
-const VALUE = toHex(Uint8Array.from({ length: VALUE_BYTES / 2 }, () => prng.below(256)));
+const VALUE = Uint8Array.from({ length: VALUE_BYTES / 2 }, () => prng.below(256)).toHex();
 
 function startCache(seed: number): MemoryWorld {
   const world = MemoryWorld.start(1, seed, 3, 3, {

@@ -2,7 +2,7 @@
  * A simulated disk for a node's cold tier, implemented as a map whose writes take time. Its data is lost when the node
  * exits.
  */
-import { assert, copyBytes, toHex, type Prng } from '../../../src/foundation/base/index.js';
+import { assert, copyBytes, type Prng } from '../../../src/foundation/base/index.js';
 import type { ColdDisk, ColdWrite, Done, Timers } from '../../../src/foundation/ports/index.js';
 
 export class SimColdDisk implements ColdDisk {
@@ -24,7 +24,7 @@ export class SimColdDisk implements ColdDisk {
   ) {}
 
   get(key: Uint8Array): Uint8Array | null {
-    const value = this.records.get(toHex(key));
+    const value = this.records.get(key.toHex());
     return value === undefined ? null : copyBytes(value);
   }
 
@@ -36,15 +36,15 @@ export class SimColdDisk implements ColdDisk {
     this.later(done, () => {
       this.isWriting = false;
       for (const { key, value } of writes) {
-        if (value === null) this.records.delete(toHex(key));
-        else this.records.set(toHex(key), copyBytes(value));
+        if (value === null) this.records.delete(key.toHex());
+        else this.records.set(key.toHex(), copyBytes(value));
         if (value !== null) this.traces?.push(copyBytes(value));
       }
     });
   }
 
   clear(gte: Uint8Array, lt: Uint8Array, done: Done): void {
-    const [first, end] = [toHex(gte), toHex(lt)];
+    const [first, end] = [gte.toHex(), lt.toHex()];
     this.later(done, () => {
       for (const key of this.records.keys()) if (key >= first && key < end) this.records.delete(key);
     });

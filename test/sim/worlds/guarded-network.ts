@@ -4,7 +4,7 @@
  */
 import type { Outcome } from '../../../src/adapters/node-auth/handshake.js';
 import { Keyring } from '../../../src/adapters/node-auth/keyring.js';
-import { toHex, type NodeId } from '../../../src/foundation/base/index.js';
+import { type NodeId } from '../../../src/foundation/base/index.js';
 import type { JoinToken } from '../../../src/replication/codec/index.js';
 import type {
   ControlClient,
@@ -69,7 +69,7 @@ class SimKeyring extends Keyring {
     keyrings.set(this.address, this);
     stages.set(this.address, secret?.stage ?? 'none');
     if (secret?.stage !== 'agreed') return;
-    agreed.set(secret.clusterId, new Set(agreed.get(secret.clusterId)).add(toHex(secret.key)));
+    agreed.set(secret.clusterId, new Set(agreed.get(secret.clusterId)).add(secret.key.toHex()));
   }
 
   /** There are no connections to close, because the handshake is repeated instead. */

@@ -9,7 +9,6 @@ import { readSettings } from '../../../src/adapters/disk/settings-files.js';
 import { openTokenSource } from '../../../src/adapters/node-auth/keyring.js';
 import type { CertificateFiles } from '../../../src/adapters/tls/certificate-files.js';
 import { loadClientCertificates } from '../../../src/adapters/tls/client-tls.js';
-import { toHex } from '../../../src/foundation/base/index.js';
 import { formatJoinToken } from '../../../src/replication/codec/index.js';
 import { readNodeSettings } from '../../../src/roots/in-process/node-settings.js';
 import { TestAuthority } from '../../support/certificates.js';
@@ -41,7 +40,7 @@ function joinToken(content: string | Buffer): unknown {
 function masterKeys(content: string | Buffer): Promise<string> {
   const encryption = encryptionOf({ encryption: { keyFile: saved(content), keyCommand: '' }, data });
   return new Promise((resolve) =>
-    encryption?.readKeys((error, keys) => resolve(error?.message ?? keys.map((key) => toHex(key)).join())),
+    encryption?.readKeys((error, keys) => resolve(error?.message ?? keys.map((key) => key.toHex()).join())),
   );
 }
 

@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 
 import { decodeSdkValue } from '../../../src/adapters/sdk/browser.js';
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
-import { fromHex, SLOT_COUNT, slotOfKey, toHex } from '../../../src/foundation/base/index.js';
+import { SLOT_COUNT, slotOfKey } from '../../../src/foundation/base/index.js';
 import { hashTagOf } from '../../../src/client/keys-and-values.js';
 import {
   decodeEntry,
@@ -38,20 +38,20 @@ const VALUES = {
 
 it.each(['structured', 'msgpack', 'json'] as const)('an entry of the codec %s', async (codec) => {
   const coder = new ValueCoder(valueFormats, { codec, schema: null, compressOverBytes: 200 });
-  const entry = decodeEntry(fromHex(golden[codec] ?? ''));
+  const entry = decodeEntry(Uint8Array.fromHex(golden[codec] ?? ''));
   expect(entry).toMatchObject({ ...FIELDS, codec, isCompressed: codec === 'json' });
   expect((await coder.decode(entry)).value).toEqual(VALUES[codec]);
-  expect(await decodeSdkValue(fromHex(golden[codec] ?? ''))).toMatchObject({
+  expect(await decodeSdkValue(Uint8Array.fromHex(golden[codec] ?? ''))).toMatchObject({
     tags: ['user:7'],
     value: VALUES[codec],
   });
   // Other versions of zlib may compress to other bytes.
   const coded = entry.isCompressed ? entry : coder.encode(VALUES[codec]);
-  expect(toHex(encodeEntry({ ...coded, ...FIELDS }))).toBe(golden[codec]);
+  expect(encodeEntry({ ...coded, ...FIELDS }).toHex()).toBe(golden[codec]);
 });
 
 it('a lease, and the keys of a lease and a marker', () => {
-  expect([toHex(encodeEntry(LOADING)), leaseKeyOf('{user}%:', 7, 1024), markerKey('{user}:7%')]).toEqual([
+  expect([encodeEntry(LOADING).toHex(), leaseKeyOf('{user}%:', 7, 1024), markerKey('{user}:7%')]).toEqual([
     golden['loading'],
     golden['lease'],
     golden['marker'],
@@ -75,13 +75,13 @@ it('every slot has a hash tag', () => {
 it.each([
   ['hello', '68656c6c6f'],
   [42, '3432'],
-  [2n ** 63n - 1n, toHex(Buffer.from('9223372036854775807'))],
+  [2n ** 63n - 1n, Buffer.from('9223372036854775807').toHex()],
   ['42', 'ff511206737472696e6732023432'],
   [Uint8Array.of(1), 'ff5112056279746573320101'],
   [null, 'ff51120a7374727563747572656432065b6e756c6c5d'],
 ])('the default encoding of %s, which the console can decode', async (value, hex) => {
-  expect(toHex(Buffer.from(toStored(valueFormats, value, undefined)))).toBe(hex);
-  expect((await decodeSdkValue(fromHex(hex))).value).toEqual(value);
+  expect(Buffer.from(toStored(valueFormats, value, undefined)).toHex()).toBe(hex);
+  expect((await decodeSdkValue(Uint8Array.fromHex(hex))).value).toEqual(value);
 });
 
 it('the server and the console recognize a load lease', async () => {

@@ -8,14 +8,7 @@
  *
  * Invariant: no subkey is used twice with one nonce. Salts are random, and a salt from disk is never used to encrypt.
  */
-import {
-  concatBytes,
-  EMPTY_BYTES,
-  equalBytes,
-  must,
-  toHex,
-  writeU32,
-} from '../../../foundation/base/index.js';
+import { concatBytes, EMPTY_BYTES, equalBytes, must, writeU32 } from '../../../foundation/base/index.js';
 import {
   CIPHER_NONCE_BYTES,
   CIPHER_TAG_BYTES,
@@ -63,11 +56,11 @@ export class RecordCipher {
       id: cipher.deriveKey(secret, EMPTY_BYTES, 'quorate key id').slice(0, ID_BYTES),
       secret,
     }));
-    this.keyId = toHex(must(this.#keys[0], 'first key').id);
+    this.keyId = must(this.#keys[0], 'first key').id.toHex();
   }
 
   static keyIdOf(record: Uint8Array): string {
-    return toHex(record.subarray(0, ID_BYTES));
+    return record.subarray(0, ID_BYTES).toHex();
   }
 
   /** `context` names the record's place, and is needed to decrypt it. `into` may overlap `plain`. */

@@ -4,8 +4,6 @@ import {
   ByteWriter,
   encodeUtf8,
   equalBytes,
-  fromHex,
-  toHex,
   type NodeId,
 } from '../../../foundation/base/index.js';
 import { SECRET_STAGES, type SecretStage } from '../../../foundation/ports/index.js';
@@ -193,11 +191,13 @@ export function readWallMs(r: ByteReader): number {
 }
 
 export function formatJoinToken({ id, key }: JoinToken): string {
-  return `quorate-join-${toHex(id)}.${toHex(key)}`;
+  return `quorate-join-${id.toHex()}.${key.toHex()}`;
 }
 
 /** Returns null if the text isn't a token. Surrounding whitespace is ignored. */
 export function parseJoinToken(text: string): JoinToken | null {
   const [, id, key] = TOKEN.exec(text.trim()) ?? [];
-  return id === undefined || key === undefined ? null : { id: fromHex(id), key: fromHex(key) };
+  return id === undefined || key === undefined
+    ? null
+    : { id: Uint8Array.fromHex(id), key: Uint8Array.fromHex(key) };
 }

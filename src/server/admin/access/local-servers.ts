@@ -4,7 +4,7 @@
  * any local client could create a join token anyway.
  */
 import { ADMIN_USER, type AccessControl } from '../../access/index.js';
-import { encodeUtf8, fromHex, type MonoMs } from '../../../foundation/base/index.js';
+import { encodeUtf8, type MonoMs } from '../../../foundation/base/index.js';
 import type { LocalPolicy, NodePorts } from '../../../foundation/ports/index.js';
 import { isLocalNode, type NodeSettings } from '../../../foundation/settings/index.js';
 
@@ -56,7 +56,7 @@ export class LocalServers implements LocalPolicy {
     if (!this.applies) return done();
     const { passwords } = this.ports;
     passwords.scrypt(passwords.sha256(encodeUtf8(password)), PASSWORD_SALT, PASSWORD_COST, (hash) => {
-      this.#passwordKey = fromHex(hash);
+      this.#passwordKey = Uint8Array.fromHex(hash);
       done();
     });
   }

@@ -1,29 +1,16 @@
 /** Converts bytes to and from the HTTP API's encodings: UTF-8, Base64 and percent-encoding. */
-import { ByteWriter, decodeExactUtf8, encodeUtf8 } from '../../../foundation/base/index.js';
+import { ByteWriter, decodeExactUtf8 } from '../../../foundation/base/index.js';
 
-const DIGITS = encodeUtf8('ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/');
 const PERCENT = 0x25;
-
-/** Each character's value, or -1 if it isn't a Base64 digit. */
-const VALUES = new Int8Array(128).fill(-1);
-DIGITS.forEach((digit, value) => (VALUES[digit] = value));
-VALUES['-'.charCodeAt(0)] = 62;
-VALUES['_'.charCodeAt(0)] = 63;
 
 /**
  * Decodes Base64 in the standard or URL-safe alphabet, with or without padding. Returns null if the text isn't Base64.
  */
 export function fromBase64(text: string): Uint8Array | null {
-  const length = text.length - (text.endsWith('==') ? 2 : text.endsWith('=') ? 1 : 0);
-  if (length % 4 === 1) return null;
-  const bytes = new Uint8Array(Math.floor((length * 3) / 4));
-  for (let from = 0, to = 0, bits = 0; from < length; from++) {
-    const value = VALUES[text.charCodeAt(from)] ?? -1;
-    if (value < 0) return null;
-    bits = (bits << 6) | value;
-    if (from % 4 > 0) bytes[to++] = bits >> (6 - 2 * (from % 4));
-  }
-  return bytes;
+  // `Buffer` would skip invalid characters. `Uint8Array.fromBase64` won't do, because it takes only one alphabet.
+  const digits = /^([\w+/-]*)={0,2}$/.exec(text)?.[1];
+  if (digits === undefined || digits.length % 4 === 1) return null;
+  return new Uint8Array(Buffer.from(digits, 'base64'));
 }
 
 /** Decodes percent-encoding. Returns null if a percent sign is not followed by two hexadecimal digits. */

@@ -5,7 +5,6 @@ import {
   ByteWriter,
   encodeUtf8,
   LargeBuffers,
-  toHex,
   type InputBudget,
   type MetricsRegistry,
   type MonoMs,
@@ -358,7 +357,7 @@ class Server implements RespServer, ConnectionDeps {
   }
 
   get runId(): string {
-    this.cachedRunId ??= toHex(this.entropy.bytes(RUN_ID_BYTES));
+    this.cachedRunId ??= this.entropy.bytes(RUN_ID_BYTES).toHex();
     return this.cachedRunId;
   }
 

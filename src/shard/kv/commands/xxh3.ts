@@ -8,7 +8,7 @@
 import { assert } from '../../../foundation/base/index.js';
 import { forEachPiece } from '../long-values.js';
 import type { Pausable, WorkBudget } from '../../compute/index.js';
-const SECRET = fromHex(
+const SECRET = Uint8Array.fromHex(
   'b8fe6c3923a44bbe7c01812cf721ad1cded46de9839097db7240a4a4b7b3671fcb79e64eccc0e578825ad07dccff7221' +
     'b8084674f743248ee03590e6813a264c3c2852bb91c300cb88d0658b1b532ea371644897a20df94e3819ef46a9deacd8a8' +
     'fa763fe39c343ff9dcbbc7c70b4f1d8a51e04bcdb45931c89f7ec9d9787364eac5ac8334d3ebc3c581a0fffa1363eb17' +
@@ -38,10 +38,6 @@ const SECRET_WORDS = wordsFrom(0, SECRET.length / 4);
 /** The last stripe uses its own offset in the secret. */
 const LAST_SECRET_WORDS = wordsFrom(SECRET.length - STRIPE_BYTES - 7, STRIPE_BYTES / 4);
 const SCRAMBLE_WORD = (SECRET.length - STRIPE_BYTES) / 4;
-
-function fromHex(text: string): Uint8Array {
-  return Uint8Array.from(text.match(/../g) ?? [], (byte) => parseInt(byte, 16));
-}
 
 function u64(value: bigint): bigint {
   return BigInt.asUintN(64, value);

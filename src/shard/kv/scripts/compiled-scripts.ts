@@ -2,7 +2,7 @@
  * A node's cache of compiled scripts, shared by all of its shards. The cache's contents never affect a request's
  * result, or how much work the request is charged for (shard/compute/work-budget.ts).
  */
-import { copyBytes, equalBytes, toHex } from '../../../foundation/base/index.js';
+import { copyBytes, equalBytes } from '../../../foundation/base/index.js';
 import type { CreateSha1 } from '../../../foundation/ports/index.js';
 import type { Script } from '../../protocol/index.js';
 import { compileScript, type CompiledScript } from '../../lua/index.js';
@@ -47,7 +47,7 @@ export class CompiledScripts {
       }
     }
     this.missCount++;
-    const compiled = compileScript(text, toHex(Uint8Array.from(digest, (byte) => byte.charCodeAt(0))));
+    const compiled = compileScript(text, Uint8Array.from(digest, (byte) => byte.charCodeAt(0)).toHex());
     if (known === undefined && typeof compiled !== 'string')
       this.add(digest, { text: copyBytes(text), compiled, verified: new WeakSet(), isUsed: false });
     return compiled;

@@ -5,7 +5,6 @@ import path from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 
 import { encryptionOf } from '../../../../src/adapters/disk/key-source.js';
-import { toHex } from '../../../../src/foundation/base/index.js';
 import {
   loadSettings,
   type NodeSettings,
@@ -24,7 +23,7 @@ function read(
   const encryption = encryptionOf({ encryption: { keyFile: '', keyCommand: '', ...given }, data });
   return new Promise((resolve) =>
     encryption?.readKeys((error: NodeJS.ErrnoException | null, keys) =>
-      resolve(error ? `${error.code}: ${error.message}` : keys.map((key) => toHex(key)).join()),
+      resolve(error ? `${error.code}: ${error.message}` : keys.map((key) => key.toHex()).join()),
     ),
   );
 }

@@ -5,7 +5,7 @@ import { expect, test } from 'vitest';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import { KeyExchange, type Outcome } from '../../../../src/adapters/node-auth/handshake.js';
 import { createImplicitToken, type Dial } from '../../../../src/adapters/node-auth/keyring.js';
-import { decodeUtf8, toHex, encodeUtf8, must, Prng } from '../../../../src/foundation/base/index.js';
+import { decodeUtf8, encodeUtf8, must, Prng } from '../../../../src/foundation/base/index.js';
 import { formatJoinToken, parseJoinToken } from '../../../../src/replication/codec/index.js';
 import { decodeSecretFile, encodeSecretFile } from '../../../../src/replication/storage/secret-file.js';
 import { SeededEntropy } from '../../../sim/world/ports.js';
@@ -124,7 +124,7 @@ test('a fetch delivers the secret, and no key is on the wire', () => {
   const { dialer, messages } = shakeHands(...sides(JOINED, MEMBER, { isFetch: true }));
   expect(dialer).toEqual({ kind: 'fetched', fetched: { from: 1, ...MEMBER } });
   for (const { key } of [MEMBER.secret, JOINED.secret, TOKEN])
-    expect(messages.map(toHex).join('')).not.toContain(toHex(key.subarray(0, 8)));
+    expect(messages.map((bytes) => bytes.toHex()).join('')).not.toContain(key.subarray(0, 8).toHex());
 });
 
 test('no byte of a fetch can be changed, and without a proof the listener sends only its offer and zeros', () => {
@@ -163,7 +163,7 @@ test('a rejection counts toward a recovery only if it may come from a cluster me
 
 test('the handshake, a token and the file match their pinned bytes, and any corruption of the file is detected', () => {
   const file = decodeUtf8(encodeSecretFile(MEMBER.secret, crc32));
-  const handshake = shakeHands(...sides({ token: TOKEN }, MEMBER)).messages.map(toHex);
+  const handshake = shakeHands(...sides({ token: TOKEN }, MEMBER)).messages.map((bytes) => bytes.toHex());
   const made = { file, token: formatJoinToken(TOKEN), handshake };
   expect(made).toEqual(JSON.parse(readFileSync('test/golden/cluster-secret-v25.json', 'utf8')));
   expect(decodeSecretFile(encodeUtf8(file), crc32)).toEqual(MEMBER.secret);

@@ -1,13 +1,7 @@
 /** The list of events: its bounds, repeated batches, its place in snapshots, and its bytes. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import {
-  ByteReader,
-  ByteWriter,
-  ENTRY_VERSION,
-  fromHex,
-  toHex,
-} from '../../../../src/foundation/base/index.js';
+import { ByteReader, ByteWriter, ENTRY_VERSION } from '../../../../src/foundation/base/index.js';
 import { decodeEventBatch, type EventBatch } from '../../../../src/cluster/meta/events.js';
 import {
   encodeBootstrap,
@@ -123,8 +117,8 @@ it('a watcher gets every event once, page by page', () => {
 it('is encoded as in the golden file', () => {
   const list = new EventList();
   list.addBatch(batch(5, 6), new Set([1]));
-  expect(toHex(encodeRecordEvents(encodeEventBatch(batch(5, 6))))).toBe(GOLDEN.recordEvents);
-  expect(toHex(list.encode())).toBe(GOLDEN.eventList);
-  expect(decodeEventBatch(new ByteReader(fromHex(GOLDEN.recordEvents), 1))).toEqual(batch(5, 6));
-  expect(EventList.decode(fromHex(GOLDEN.eventList)).all).toEqual(list.all);
+  expect(encodeRecordEvents(encodeEventBatch(batch(5, 6))).toHex()).toBe(GOLDEN.recordEvents);
+  expect(list.encode().toHex()).toBe(GOLDEN.eventList);
+  expect(decodeEventBatch(new ByteReader(Uint8Array.fromHex(GOLDEN.recordEvents), 1))).toEqual(batch(5, 6));
+  expect(EventList.decode(Uint8Array.fromHex(GOLDEN.eventList)).all).toEqual(list.all);
 });

@@ -5,7 +5,7 @@ import { describe, expect, it, vi } from 'vitest';
 
 import { aesGcm } from '../../../../src/adapters/disk/aes-gcm.js';
 import { crc32 } from '../../../../src/adapters/hashes.js';
-import { encodeUtf8, must, Prng, toHex, writeU32 } from '../../../../src/foundation/base/index.js';
+import { encodeUtf8, must, Prng, writeU32 } from '../../../../src/foundation/base/index.js';
 import {
   decodeJournalHeader,
   findJournalBatches,
@@ -93,7 +93,7 @@ describe('records', () => {
     const used: string[] = [];
     const encrypt = aesGcm.encrypt.bind(aesGcm);
     const spy = vi.spyOn(aesGcm, 'encrypt').mockImplementation((key, nonce, ...rest) => {
-      used.push(toHex(key) + toHex(nonce));
+      used.push(key.toHex() + nonce.toHex());
       encrypt(key, nonce, ...rest);
     });
     onTestFinished(() => spy.mockRestore());
@@ -134,13 +134,13 @@ describe('records', () => {
     expect(keys).toHaveLength(8192);
     const rotating = { secrets: [keyNumbered(3), keyNumbered(2)], acceptsPlaintext: false };
     const samples = {
-      KEYS: toHex(keys.subarray(0, 85)),
-      'KEYS during a rotation': toHex(encodeKeysFile(rotating, cipherOf(1), crc32).subarray(0, 117)),
-      'journal batch': toHex(
-        batch.finish({ salt: new Uint8Array(8), sectorBytes: 64, fileBytes: 256 }, 5, 4, crc32),
-      ),
-      value: toHex(must(world.disk.storeRecords('/data/entries-000001')[0], 'record').value),
-      file: toHex(must(world.disk.fileBytes('/data/file'), 'file')),
+      KEYS: keys.subarray(0, 85).toHex(),
+      'KEYS during a rotation': encodeKeysFile(rotating, cipherOf(1), crc32).subarray(0, 117).toHex(),
+      'journal batch': batch
+        .finish({ salt: new Uint8Array(8), sectorBytes: 64, fileBytes: 256 }, 5, 4, crc32)
+        .toHex(),
+      value: must(world.disk.storeRecords('/data/entries-000001')[0], 'record').value.toHex(),
+      file: must(world.disk.fileBytes('/data/file'), 'file').toHex(),
     };
     expect(samples).toEqual(JSON.parse(readFileSync('test/golden/encryption-v1.json', 'utf8')));
   });

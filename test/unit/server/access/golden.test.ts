@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 
 import { passwordHasher } from '../../../../src/adapters/index.js';
 import { USER_TABLE, type User } from '../../../../src/server/access/index.js';
-import { encodeUtf8, toHex } from '../../../../src/foundation/base/index.js';
+import { encodeUtf8 } from '../../../../src/foundation/base/index.js';
 import {
   applyMetaCommand,
   decodeMetaState,
@@ -40,8 +40,8 @@ const BEFORE = { ...EMPTY_META, clusterId: 'c', clusterVersion: 7 };
 it('this build writes the pinned bytes', async () => {
   const digest = passwordHasher.sha256(encodeUtf8('secret'));
   const written = {
-    'store users command': toHex(COMMAND),
-    'state with users': toHex(encodeMetaState(applyMetaCommand(BEFORE, COMMAND).state)),
+    'store users command': COMMAND.toHex(),
+    'state with users': encodeMetaState(applyMetaCommand(BEFORE, COMMAND).state).toHex(),
     'password hash': await new Promise((resolve) =>
       passwordHasher.scrypt(digest, USER.salt, USER.cost, resolve),
     ),

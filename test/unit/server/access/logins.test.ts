@@ -165,6 +165,8 @@ it('the authorization header is parsed in the forms that clients send', () => {
       secret: encodeUtf8(password),
     });
   }
+  // The last digit holds no whole byte.
+  expect(credentialsOf('Basic dTpwQ')).toEqual({ user: 'u', secret: encodeUtf8('p') });
   expect(credentialsOf('bearer qrt_1')).toEqual({ user: 'default', secret: encodeUtf8('qrt_1') });
   for (const header of ['', 'Basic', 'Basic YWJj', 'Digest a', 'Bearer a b'])
     expect(credentialsOf(header)).toBeNull();

@@ -8,7 +8,7 @@ import {
   readLibrary,
   type Library,
 } from '../../../../src/server/api/function-libraries.js';
-import { encodeUtf8, toHex } from '../../../../src/foundation/base/index.js';
+import { encodeUtf8 } from '../../../../src/foundation/base/index.js';
 import { applyMetaCommand, encodeStoreFunctions } from '../../../../src/cluster/meta/commands.js';
 import { decodeMetaState, EMPTY_META, encodeMetaState } from '../../../../src/cluster/meta/index.js';
 
@@ -25,7 +25,7 @@ it('this build writes and reads the pinned bytes', () => {
   const state = encodeMetaState(
     applyMetaCommand({ ...EMPTY_META, clusterId: 'c', clusterVersion: 7 }, command).state,
   );
-  const written = { 'store functions command': toHex(command), 'state with functions': toHex(state) };
+  const written = { 'store functions command': command.toHex(), 'state with functions': state.toHex() };
   expect(written).toEqual(
     JSON.parse(readFileSync(new URL('../../../golden/functions-v1.json', import.meta.url), 'utf8')),
   );

@@ -2,7 +2,6 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
-import { toHex } from '../../../../src/foundation/base/index.js';
 import { BusTopic } from '../../../../src/cluster/bus/index.js';
 import { BusyAnnouncer, BusyShards } from '../../../../src/server/gateway/busy-shards.js';
 
@@ -17,9 +16,9 @@ test('a shard is busy from its second poll in a long request until a second afte
   const bus = { listen: () => undefined, linked: () => [2], send: () => undefined };
   const receiver = new BusyAnnouncer({ ...deps, busy: other, bus });
   const send = (_to: number, topic: number, bytes: Uint8Array, start = 0, end = 0): void => {
-    sent[topic === BusTopic.shardBusy ? 'shardBusy' : 'transactionWaiting'] = toHex(
-      bytes.subarray(start, end),
-    );
+    sent[topic === BusTopic.shardBusy ? 'shardBusy' : 'transactionWaiting'] = bytes
+      .subarray(start, end)
+      .toHex();
     receiver.onMessage(1, topic, bytes, start, end);
   };
   const leader = new BusyAnnouncer({ ...deps, busy: own, bus: { ...bus, send } });

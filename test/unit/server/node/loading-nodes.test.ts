@@ -2,7 +2,6 @@
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 
-import { toHex } from '../../../../src/foundation/base/index.js';
 import { LocalLoading } from '../../../../src/replication/host/local-loading.js';
 import { LoadingNodes, type LoadingNodesDeps } from '../../../../src/server/node/loading-nodes.js';
 
@@ -72,7 +71,7 @@ test('a shard waits for a node only if the loading nodes are needed for a majori
     } as unknown as LoadingNodesDeps);
   create(3, { loadedBytes: 500, totalBytes: 2000, leftSeconds: 3 }).poll(250);
   const message = sent[0] as Uint8Array;
-  expect({ nodeLoading: toHex(message) }).toEqual(
+  expect({ nodeLoading: message.toHex() }).toEqual(
     JSON.parse(readFileSync('test/golden/bus-loading-v1.json', 'utf8')),
   );
   const other = create(4, null);

@@ -12,7 +12,6 @@ import {
   ByteReader,
   encodeUtf8,
   ENTRY_HEADER_BYTES,
-  toHex,
   withWallOffset,
   NO_WALL_OFFSET,
 } from '../../../../src/foundation/base/index.js';
@@ -71,8 +70,6 @@ const OPTIONS = {
 };
 const DIRECTORY = new URL('../../../golden/', import.meta.url);
 
-const fromHex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'hex'));
-
 /** Parses comma-separated calls whose words are separated by spaces. */
 function calls(text: string): Uint8Array[] {
   return text.split(',').map((line) => call(...(line.trim().split(' ') as [string])));
@@ -93,7 +90,7 @@ function commands(): Uint8Array[] {
     calls(`copy a copy, copy a copy db 2, rename c renamed, renamenx renamed a, rename absent c, move z 3,
     expire b 100 nx, pexpire b 90000 lt, expireat d ${NOW_S + 50}, pexpireat e ${NOW_MS + 40_000}, persist e,
     del xor absent, unlink not, swapdb 3 4`);
-  const restore = call('restore', 'restored', 8000, fromHex('00c00c0a003c2af8515c04bcd5'));
+  const restore = call('restore', 'restored', 8000, Uint8Array.fromHex('00c00c0a003c2af8515c04bcd5'));
   const versioned = calls('set v 1, incr v, incr a, get v, getdel v').map(cmd.versioned);
   const reads =
     calls(`get a, mget a absent, strlen d, getrange d -3 -1, substr a 0 4611686018427387904, digest a,
@@ -247,8 +244,8 @@ function pops(): Uint8Array[] {
     ofNode(call('lpop', 'q', 2), sequence, { session, grantedMs: NOW_MS });
   const requeue = encoded((w) => {
     beginCommand(w, Op.requeue);
-    appendRequeue(w, 77, 2, fromHex(''));
-    appendRequeue(w, 77, 9, fromHex('000300017a0000000131000000016d'));
+    appendRequeue(w, 77, 2, Uint8Array.fromHex(''));
+    appendRequeue(w, 77, 9, Uint8Array.fromHex('000300017a0000000131000000016d'));
   });
   return [
     encodeEntry(NOW_MS, [
@@ -444,10 +441,10 @@ function sampleOf(entries: readonly Uint8Array[]): Sample {
   const kv = createKv(OPTIONS);
   const results: string[] = [];
   const onResult = (_position: number, bytes: Uint8Array, start: number, end: number): void =>
-    void results.push(toHex(bytes.subarray(start, end)));
+    void results.push(bytes.subarray(start, end).toHex());
   entries.forEach((entry, i) => kv.apply(i + 1, 1, entry, { onResult }));
   return {
-    entries: entries.map((entry) => toHex(entry)),
+    entries: entries.map((entry) => entry.toHex()),
     results,
     snapshot: snapshotOf(kv),
     hash: kv.stateHash(),
@@ -455,11 +452,11 @@ function sampleOf(entries: readonly Uint8Array[]): Sample {
 }
 
 function snapshotOf(kv: Kv): string[] {
-  return chunksOf(kv).map((chunk) => toHex(chunk));
+  return chunksOf(kv).map((chunk) => chunk.toHex());
 }
 
 function requestsOf(entry: string): Uint8Array[] {
-  const reader = new ByteReader(fromHex(entry), ENTRY_HEADER_BYTES - 4);
+  const reader = new ByteReader(Uint8Array.fromHex(entry), ENTRY_HEADER_BYTES - 4);
   return Array.from({ length: reader.u32() }, () => reader.bytes(reader.u32()));
 }
 
@@ -469,7 +466,12 @@ describe.each(Object.keys(LOGS) as (keyof typeof LOGS)[])('%s', (name) => {
   });
 
   test('E93 the pinned snapshot gives the same state', () => {
-    expect(loadedFrom(golden[name].snapshot.map(fromHex), OPTIONS).stateHash()).toBe(golden[name].hash);
+    expect(
+      loadedFrom(
+        golden[name].snapshot.map((text) => Uint8Array.fromHex(text)),
+        OPTIONS,
+      ).stateHash(),
+    ).toBe(golden[name].hash);
   });
 });
 
@@ -491,15 +493,15 @@ test('the golden files have a request of every op', () => {
   const { readBatch, compareCopy, listCopy, routeStatus, readWithheld } = readGolden(
     'slot-migration-v1.json',
   ) as Record<'readBatch' | 'compareCopy' | 'listCopy' | 'routeStatus' | 'readWithheld', string>;
-  const changes = fromHex((readGolden('kv-changes-v1.json') as { command: string }).command);
+  const changes = Uint8Array.fromHex((readGolden('kv-changes-v1.json') as { command: string }).command);
   const ops = [
     ...[...own, ...others].flatMap(requestsOf),
     changes,
-    fromHex(readBatch),
-    fromHex(compareCopy),
-    fromHex(listCopy),
-    fromHex(routeStatus),
-    fromHex(readWithheld),
+    Uint8Array.fromHex(readBatch),
+    Uint8Array.fromHex(compareCopy),
+    Uint8Array.fromHex(listCopy),
+    Uint8Array.fromHex(routeStatus),
+    Uint8Array.fromHex(readWithheld),
   ].map(([op]) => op);
   expect(new Set(ops)).toEqual(new Set(Object.values(Op)));
 });
@@ -507,17 +509,17 @@ test('the golden files have a request of every op', () => {
 // Written by hand, so that the check is independent of the code under test.
 test('calls and entries have the documented layout', () => {
   const hex = (text: string): string => text.replaceAll(' ', '');
-  expect(toHex(cmd.get('k'))).toBe(hex('01 00 00 00 0001 00000001 6b'));
-  expect(toHex(cmd.versioned(cmd.inDatabase(3, cmd.set('k', '', { px: 9 }))))).toBe(
+  expect(cmd.get('k').toHex()).toBe(hex('01 00 00 00 0001 00000001 6b'));
+  expect(cmd.versioned(cmd.inDatabase(3, cmd.set('k', '', { px: 9 }))).toHex()).toBe(
     hex('40 02 03 00 0002 00000001 6b 00000000 00000002 7078 00000001 39'),
   );
-  expect(toHex(tagged(tagOf(4, { grantedMs: 258 }), cmd.dbsize()))).toBe(
+  expect(tagged(tagOf(4, { grantedMs: 258 }), cmd.dbsize()).toHex()).toBe(
     hex('01 84 00 00 0000000000000007 0000000000000102 00000009 0001 0001000000000004 0003 00000005 0099'),
   );
-  expect(toHex(withWallOffset(encodeEntry(258, [cmd.dbsize()]), { ...NO_WALL_OFFSET, aheadMs: 7 }))).toBe(
+  expect(withWallOffset(encodeEntry(258, [cmd.dbsize()]), { ...NO_WALL_OFFSET, aheadMs: 7 }).toHex()).toBe(
     hex('01 0000000000000102 00000001 00000006 01000000 0099 0000000000000007'),
   );
-  expect(toHex(withWallOffset(encodeEntry(258, []), { aheadMs: 0, lagMs: 9, isEstimated: true }))).toBe(
+  expect(withWallOffset(encodeEntry(258, []), { aheadMs: 0, lagMs: 9, isEstimated: true }).toHex()).toBe(
     hex('01 0000000000000102 00000000 0000000000000000 0000000000000009 01'),
   );
 });

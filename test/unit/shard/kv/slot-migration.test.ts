@@ -9,7 +9,6 @@ import {
   NO_SLOTS,
   Prng,
   slotOfKey,
-  toHex,
   type OwnedKeys,
   type SlotRange,
 } from '../../../../src/foundation/base/index.js';
@@ -821,7 +820,7 @@ test('the commands, a batch and the snapshot chunk have the bytes of the golden 
   source.apply(cmd.set('{a}1', 'v'), cmd.set('{a}2', 'v'), call('xadd', '{a}3', '1-1', 'f', 'v'));
   source.apply(call('watch-marker', '{a}4', 0, 7, 9));
   pair.begin().copy();
-  const firstBatch = toHex(pair.result(2 ** 20, 0));
+  const firstBatch = pair.result(2 ** 20, 0).toHex();
   source.apply(call('del', '{a}1'), call('xadd', '{a}3', '2-1', 'f', 'v'));
   pair.seal().prepare();
   source.apply(
@@ -829,14 +828,14 @@ test('the commands, a batch and the snapshot chunk have the bytes of the golden 
     encode(encodeDropOrphans),
   );
   const actual = {
-    'kv entries': [...source.log.slice(-3), ...target.log].map((entry) => toHex(entry)),
-    readBatch: toHex(encode((w) => encodeReadBatch(w, 9, 2 ** 40, 4096))),
-    compareCopy: toHex(encode((w) => beginCompareCopy(w, 1))),
-    listCopy: toHex(encode((w) => encodeListCopy(w, 1, 2 ** 32 + 2))),
+    'kv entries': [...source.log.slice(-3), ...target.log].map((entry) => entry.toHex()),
+    readBatch: encode((w) => encodeReadBatch(w, 9, 2 ** 40, 4096)).toHex(),
+    compareCopy: encode((w) => beginCompareCopy(w, 1)).toHex(),
+    listCopy: encode((w) => encodeListCopy(w, 1, 2 ** 32 + 2)).toHex(),
     batch: firstBatch,
-    routeStatus: toHex(encode((w) => beginCommand(w, Op.routeStatus))),
-    readWithheld: toHex(encode(encodeReadWithheld)),
-    'snapshot chunk': toHex(chunksOf(target.kv)[1] as Uint8Array),
+    routeStatus: encode((w) => beginCommand(w, Op.routeStatus)).toHex(),
+    readWithheld: encode(encodeReadWithheld).toHex(),
+    'snapshot chunk': (chunksOf(target.kv)[1] as Uint8Array).toHex(),
   };
   expect(actual).toEqual(
     JSON.parse(readFileSync(new URL('../../../golden/slot-migration-v1.json', import.meta.url), 'utf8')),

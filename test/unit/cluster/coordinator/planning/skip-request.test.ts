@@ -1,7 +1,7 @@
 /** When a request may be skipped, and how the meta group records that. */
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
-import { must, toHex } from '../../../../../src/foundation/base/index.js';
+import { must } from '../../../../../src/foundation/base/index.js';
 import {
   decideSkip,
   type HaltReport,
@@ -91,7 +91,7 @@ it('a skip is recorded once, and survives encoding with and without users', () =
   expect(applyMetaCommand(state, command)).toEqual({ state, nodeId: 0 });
   for (const one of [state, { ...state, users: { version: 4, table: Uint8Array.of(1, 2) } }])
     expect(decodeMetaState(encodeMetaState(one))).toEqual(one);
-  expect({ 'skipRequest command': toHex(command), state: toHex(encodeMetaState(state)) }).toEqual(
+  expect({ 'skipRequest command': command.toHex(), state: encodeMetaState(state).toHex() }).toEqual(
     JSON.parse(readFileSync('test/golden/skipped-requests-v1.json', 'utf8')),
   );
 });

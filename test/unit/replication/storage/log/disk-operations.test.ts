@@ -1,7 +1,7 @@
 /** The log's disk operations: how many there are, where they write, and in which order. */
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { crc32 } from '../../../../../src/adapters/hashes.js';
-import { must, Prng, toHex } from '../../../../../src/foundation/base/index.js';
+import { must, Prng } from '../../../../../src/foundation/base/index.js';
 import {
   decodeJournalHeader,
   findJournalBatches,
@@ -95,7 +95,7 @@ it('keys in a generation only ascend from drain to drain, and none is deleted', 
   const lastKeys = new Map<unknown, string>();
   for (const [i, [batch]] of calls.entries()) {
     if (contexts[i] === contexts[0]) continue;
-    const keys = batch.operations.map(({ stored }) => toHex(must(stored, 'put').key)).sort();
+    const keys = batch.operations.map(({ stored }) => must(stored, 'put').key.toHex()).sort();
     expect((keys[0] as string) > (lastKeys.get(contexts[i]) ?? '')).toBe(true);
     lastKeys.set(contexts[i], keys.at(-1) as string);
   }

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { crc32 } from '../../../../../src/adapters/hashes.js';
-import { ByteWriter, fromHex, toHex } from '../../../../../src/foundation/base/index.js';
+import { ByteWriter } from '../../../../../src/foundation/base/index.js';
 import {
   decodeJournalHeader,
   encodeJournalFile,
@@ -26,13 +26,13 @@ const HARD_STATE = { term: 7, vote: 2, commit: 2 ** 40 };
 
 function goldenFile(): Uint8Array {
   const file = new Uint8Array(256);
-  file.set(fromHex(golden['journal header']));
-  file.set(fromHex(golden['journal batch']), 64);
+  file.set(Uint8Array.fromHex(golden['journal header']));
+  file.set(Uint8Array.fromHex(golden['journal batch']), 64);
   return file;
 }
 
 function goldenRecord(text: string): StoreRecord {
-  const [key, value] = text.split(' ').map((part) => fromHex(part)) as [Uint8Array, Uint8Array];
+  const [key, value] = text.split(' ').map((part) => Uint8Array.fromHex(part)) as [Uint8Array, Uint8Array];
   return { key, value };
 }
 
@@ -54,7 +54,7 @@ it('the journal is written as in the golden file', () => {
   batch.delete(Uint8Array.of(13));
   const file = encodeJournalFile(HEADER, crc32);
   file.set(batch.finish(HEADER, 2 ** 35 + 1, 2 ** 35, crc32), 64);
-  expect(toHex(file)).toBe(toHex(goldenFile()));
+  expect(file.toHex()).toBe(goldenFile().toHex());
 });
 
 it('the journal is read from the golden file', () => {

@@ -118,6 +118,12 @@ it('reads Base64 as Node.js does', async () => {
   ]);
 });
 
+it('accepts Base64 with mixed alphabets and any padding, but no white space', () => {
+  const texts = ['+_-/', 'QQ=', 'QUJD==', 'QR', '=', 'QQ===', 'Q=Q=', 'QUJD\n'];
+  const decoded = texts.map((text) => fromBase64(text)?.toHex() ?? null);
+  expect(decoded).toEqual(['fbffbf', '41', '414243', '41', '', null, null, null]);
+});
+
 it('rejects JSON with too many values before parsing it, and ignores the contents of strings', () => {
   const read = (value: unknown): object => readJson(z.array(z.string()), Buffer.from(JSON.stringify(value)));
   expect(() => read(Array<string>(100_001).fill(''))).toThrow('more than 100000 values');

@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 
-import { ByteWriter, encodeUtf8, NO_PLACEMENTS, toHex } from '../../../../../src/foundation/base/index.js';
+import { ByteWriter, encodeUtf8, NO_PLACEMENTS } from '../../../../../src/foundation/base/index.js';
 import {
   appendCommand,
   beginEntry,
@@ -57,7 +57,7 @@ function read(
 
 it('has the bytes of the golden file', () => {
   const { command, result } = read(shardWith('b', 'ab', 'bb', 'b', 'b'), { index: 1, term: 2, version: 1 });
-  expect({ command: toHex(command), result: toHex(result) }).toEqual(
+  expect({ command: command.toHex(), result: result.toHex() }).toEqual(
     JSON.parse(readFileSync('test/golden/kv-changes-v1.json', 'utf8')),
   );
 });

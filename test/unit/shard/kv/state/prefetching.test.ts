@@ -6,7 +6,6 @@ import {
   encodeUtf8,
   finishEntry,
   Prng,
-  toHex,
 } from '../../../../../src/foundation/base/index.js';
 import { beginCall, putDatabase, putValue } from '../../../../../src/shard/protocol/command-encoding.js';
 import { commandNamed, createKv, type Kv } from '../../../../../src/shard/kv/index.js';
@@ -38,7 +37,7 @@ function applyInEntries(kv: Kv, calls: readonly Uint8Array[], perEntry: number):
     for (const call of part) appendCommand(w, call, 0, call.length);
     finishEntry(w, NOW_MS, part.length);
     kv.apply(first + 1, 1, w.take(), {
-      onResult: (_position, bytes, start, end) => void results.push(toHex(bytes.subarray(start, end))),
+      onResult: (_position, bytes, start, end) => void results.push(bytes.subarray(start, end).toHex()),
     });
   }
   return results;
@@ -70,7 +69,7 @@ describe('prefetching', () => {
         if (prefetches && i === prefetchedTo) prefetchedTo = kv.prefetchReads(batch.buffer, ends, i);
         kv.read(batch.buffer, ends[i - 1] ?? 0, ends[i] as number, NOW_MS, out);
       }
-      return toHex(out.view());
+      return out.view().toHex();
     };
     const expected = readAll(false);
     expect(readAll(true)).toBe(expected);

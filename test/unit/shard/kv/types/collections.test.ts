@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 
-import { encodeUtf8, fromHex, toHex } from '../../../../../src/foundation/base/index.js';
+import { encodeUtf8 } from '../../../../../src/foundation/base/index.js';
 import { growthOf } from '../../../../support/growth.js';
 import { SLICE_STEPS } from '../../../../../src/shard/compute/index.js';
 import { blockCounts } from '../../../../../src/shard/store/table/blocks.js';
@@ -505,11 +505,13 @@ test('the bytes of collections match test/golden/kv-types-v1.json', () => {
     'kv entries': d.log
       .slice(1)
       .filter(({ length }) => length < 1000)
-      .map((entry) => toHex(entry)),
-    'kv snapshot': chunksOf(d.kv).map((chunk) => toHex(chunk)),
+      .map((entry) => entry.toHex()),
+    'kv snapshot': chunksOf(d.kv).map((chunk) => chunk.toHex()),
     'kv state hash': d.kv.stateHash(),
   };
   const golden = JSON.parse(readFileSync('test/golden/kv-types-v1.json', 'utf8')) as typeof made;
   expect(made).toEqual(golden);
-  expect(loadedFrom(golden['kv snapshot'].map(fromHex)).stateHash()).toBe(golden['kv state hash']);
+  expect(loadedFrom(golden['kv snapshot'].map((text) => Uint8Array.fromHex(text))).stateHash()).toBe(
+    golden['kv state hash'],
+  );
 });

@@ -6,8 +6,6 @@ import {
   ByteWriter,
   encodeUtf8,
   FIRST_CLUSTER_VERSION,
-  fromHex,
-  toHex,
   withWallOffset,
   NO_WALL_OFFSET,
 } from '../../../../../src/foundation/base/index.js';
@@ -58,9 +56,9 @@ describe('IDs', () => {
       id.write(w);
       const read = new RecordCursor().reset({ bytes: w.buffer, start: 0, end: w.length }).id();
       const printed = new Uint8Array(text.length);
-      expect([read.print(printed), toHex(printed)]).toEqual([0, toHex(text)]);
+      expect([read.print(printed), printed.toHex()]).toEqual([0, text.toHex()]);
       expect(read.compare(StreamId.of(ms, sequence))).toBe(0);
-      return toHex(w.view());
+      return w.view().toHex();
     });
     expect(encodings).toEqual(encodings.toSorted());
   });
@@ -310,12 +308,14 @@ test('the bytes of streams match test/golden/kv-streams-v1.json', () => {
   d.apply(command('xadd s * a b'), command(`xadd s ${U64_MAX}-300 e f`), command('xdel s 2'));
   d.apply(command('xreadgroup group g', ['c\0d', 'count', 2, 'streams', 's', '>']));
   const made = {
-    'kv snapshot': chunksOf(d.kv).map((chunk) => toHex(chunk)),
+    'kv snapshot': chunksOf(d.kv).map((chunk) => chunk.toHex()),
     'kv state hash': d.kv.stateHash(),
   };
   const golden = JSON.parse(readFileSync('test/golden/kv-streams-v1.json', 'utf8')) as typeof made;
   expect(made).toEqual(golden);
-  expect(loadedFrom(golden['kv snapshot'].map(fromHex)).stateHash()).toBe(golden['kv state hash']);
+  expect(loadedFrom(golden['kv snapshot'].map((text) => Uint8Array.fromHex(text))).stateHash()).toBe(
+    golden['kv state hash'],
+  );
 });
 
 test('CLAIM delivers released entries in order, then the longest idle ones, then new ones', () => {
@@ -373,7 +373,7 @@ test.each([
 ])('IDMPAUTO recognizes a message that Redis has named: %j', (lengths, name) => {
   const d = new TypesDriver();
   const fields = lengths.map((length) => ''.padEnd(length, '0123456789abcdefghijklmnopqrstuvwxyz_'));
-  const id = d.do('xadd s idmp p', [fromHex(name), '*', 'f', 'v']);
+  const id = d.do('xadd s idmp p', [Uint8Array.fromHex(name), '*', 'f', 'v']);
   expect(d.do('xadd s idmpauto p *', fields)).toBe(id);
   expect(d.do('xlen s')).toBe(1n);
 });

@@ -12,12 +12,7 @@ import {
   UNMATCHED_PARENTHESIS,
   usersOf,
 } from '../../../../access/index.js';
-import {
-  decodeExactUtf8,
-  toHex,
-  type ByteWriter,
-  type QuorateError,
-} from '../../../../../foundation/base/index.js';
+import { decodeExactUtf8, type ByteWriter, type QuorateError } from '../../../../../foundation/base/index.js';
 import {
   argumentsFrom,
   isWord,
@@ -213,7 +208,13 @@ function runGeneratePassword(c: CommandContext): void {
       `ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to ${PASSWORD_BITS_MAX}`,
     );
   }
-  replyText(c, toHex(c.server.entropy.bytes(Math.ceil(bits / 8))).slice(0, Math.ceil(bits / 4)));
+  replyText(
+    c,
+    c.server.entropy
+      .bytes(Math.ceil(bits / 8))
+      .toHex()
+      .slice(0, Math.ceil(bits / 4)),
+  );
 }
 
 function runLog(c: CommandContext): void {
