@@ -1,5 +1,5 @@
 /** Formats the values of cluster settings with their units. */
-import { parseByteSize } from '../../src/foundation/settings/units.js';
+import { parseByteSize } from '../../src/foundation/base/units/index.js';
 import { count, time, whole, keysText } from './format.js';
 
 const TIME_UNITS = [['d', 86_400_000], ['h', 3_600_000], ['min', 60_000], ['s', 1000]] as const;

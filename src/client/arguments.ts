@@ -3,6 +3,7 @@
  * what was passed.
  */
 import { LONE_SURROGATE, QuorateError } from '../foundation/base/index.js';
+import { parseDurationMs } from '../foundation/base/units/index.js';
 
 export function invalidArgument(name: string, given: unknown, accepted: string): QuorateError {
   return new QuorateError('INVALID_ARGUMENT', `${name}: expected ${accepted}, got ${describe(given)}`, {
@@ -98,22 +99,17 @@ export function listOf<T>(name: string, given: Iterable<T>): T[] {
 /** A positive integer number of milliseconds, or a string such as `'500ms'`, `'30s'`, `'5m'`, `'2h'` or `'1d'`. */
 export type Duration = number | `${number}${'ms' | 's' | 'm' | 'h' | 'd'}`;
 
-const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
-const DURATION_FORM = /^([0-9]{1,15})(ms|s|m|h|d)$/;
+/** The SDK takes only a whole number with one unit. It rejects `'5'`, which may be meant as seconds or as milliseconds. */
+const DURATION_FORM = /^\d+(?:ms|s|m|h|d)$/;
 const DURATION_ACCEPTED =
   "a positive integer of milliseconds, or a duration such as '500ms', '30s', '5m', '2h' or '1d'";
 
 /** Returns milliseconds, from 1 to `maxMs`. Throws INVALID_ARGUMENT. */
 export function parseDuration(name: string, given: unknown, maxMs = Number.MAX_SAFE_INTEGER): number {
-  const ms = typeof given === 'string' ? durationMsOf(given) : given;
+  const ms = typeof given === 'string' && DURATION_FORM.test(given) ? parseDurationMs(given) : given;
   if (typeof ms !== 'number' || !Number.isSafeInteger(ms) || ms < 1) {
     throw invalidArgument(name, given, DURATION_ACCEPTED);
   }
   if (ms > maxMs) throw invalidArgument(name, given, `at most ${maxMs} ms`);
   return ms;
-}
-
-function durationMsOf(text: string): number {
-  const [, digits = '', unit = ''] = DURATION_FORM.exec(text) ?? [];
-  return Number(digits) * (UNIT_MS[unit] ?? NaN);
 }

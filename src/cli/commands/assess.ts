@@ -1,11 +1,11 @@
 /** `quorate assess`: its flags and its report. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
+import { parseByteSize } from '../../foundation/base/units/index.js';
 import type { Assessment } from '../../operations/assess.js';
 import { lineOf } from '../../operations/bytes-text.js';
 import { usageError } from '../../operations/cluster.js';
 import { bytesText, count, durationText, shellWord } from '../../operations/text.js';
-import { parseByteSize } from '../../foundation/settings/flags/index.js';
 import { indent } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import type { CliDeps } from '../runtime/cli-deps.js';

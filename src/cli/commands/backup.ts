@@ -2,6 +2,7 @@
 import path from 'node:path';
 import { InvalidArgumentError, Option, type Command } from 'commander';
 
+import { parseByteSize } from '../../foundation/base/units/index.js';
 import { QuorateError } from '../../foundation/base/index.js';
 import type {
   ArchiveOptions,
@@ -22,7 +23,6 @@ import { ARCHIVE_DEFAULTS_MS, BACKUP_RATE, CUT_PAUSE_MS, RATE_MIN } from '../../
 import type { RestoreOptions, RestoreResult } from '../../operations/restore.js';
 import { bytesText, count, durationText, rateText, shellWord, timeText } from '../../operations/text.js';
 import { CUT_PAUSE_MS_MAX } from '../../foundation/ports/index.js';
-import { parseByteSize } from '../../foundation/settings/flags/index.js';
 import { alignColumns } from '../output/tables.js';
 import { countBetween, durationMs } from '../runtime/arguments.js';
 import type { CliDeps } from '../runtime/cli-deps.js';

@@ -1,6 +1,7 @@
 /** `quorate config`: reads and changes cluster-wide settings at runtime, and validates a node's local settings. */
 import type { Command } from 'commander';
 
+import { parseByteSize } from '../../foundation/base/units/index.js';
 import { count } from '../../operations/text.js';
 import type { ConfigRequest, ConfigResponse } from '../../foundation/ports/index.js';
 import type { CommandRun } from '../runtime/command-run.js';
@@ -113,7 +114,7 @@ async function lossOfItems(
   { action, name, value }: ConfigRequest,
 ): Promise<string | null> {
   if (action === 'reset') return null;
-  const { parseByteSize, readClusterSetting } = await import('../../foundation/settings/index.js');
+  const { readClusterSetting } = await import('../../foundation/settings/index.js');
   const wanted = readClusterSetting(name, value);
   // An item count can be parsed like a byte count.
   const limit = wanted.ok ? parseByteSize(wanted.value) : null;

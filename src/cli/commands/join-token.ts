@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { InvalidArgumentError, type Command } from 'commander';
 
+import { parseDurationMs } from '../../foundation/base/units/index.js';
 import {
   encodeTokenId,
   formatJoinToken,
@@ -10,7 +11,6 @@ import {
   TOKEN_VALID_MS_MAX,
 } from '../../replication/codec/index.js';
 import type { ControlMethods } from '../../foundation/ports/index.js';
-import { parseDurationMs } from '../../foundation/settings/index.js';
 import type { CommandRun } from '../runtime/command-run.js';
 import type { CommandSetup } from '../runtime/command-setup.js';
 

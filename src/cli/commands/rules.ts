@@ -2,13 +2,13 @@
 import type { Command } from 'commander';
 
 import { QuorateError } from '../../foundation/base/errors/index.js';
+import { describeDurationMs } from '../../foundation/base/units/index.js';
 import { orFailure } from '../../operations/cluster.js';
 import { shardsWithSlots } from '../../operations/health.js';
 import { ruleArguments, ruleReportsOf, usageOf } from '../../operations/node-status.js';
 import { bytesText, count } from '../../operations/text.js';
 import type { StatusResponse } from '../../foundation/ports/index.js';
 import {
-  describeDurationMs,
   describeRule,
   readRule,
   RULE_SETTING,

@@ -3,10 +3,9 @@
  * was expected. No option takes a secret, because other users can read command lines.
  */
 import { InvalidArgumentError, Option, type Command } from 'commander';
+import { parseDurationMs } from '../../foundation/base/units/index.js';
 import { isAddress } from '../../foundation/base/addresses/index.js';
 import type { TlsFiles } from './cli-deps.js';
-
-const MS_PER: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
 /** A whole number from `min` to `max`. */
 export function countBetween(min: number, max: number): (text: string) => number {
@@ -22,11 +21,11 @@ export function countBetween(min: number, max: number): (text: string) => number
 /** The id of a node, replica or plan. The cluster checks whether it exists. */
 export const idNumber = countBetween(1, 0xffff_ffff);
 
-/** `500ms`, `30s`, `2m`, `1h`, `30d`; a bare number means seconds. */
+/** A duration such as `500ms`, `30s` or `2m`. A bare number means seconds. */
 export function durationMs(text: string): number {
-  const match = /^(\d{1,9})(ms|s|m|h|d)?$/.exec(text);
-  if (!match) throw new InvalidArgumentError('Expected a duration such as 500ms, 30s or 2m.');
-  return Number(match[1]) * (MS_PER[match[2] ?? 's'] ?? 1);
+  const ms = parseDurationMs(text, 1000);
+  if (ms === null) throw new InvalidArgumentError('Expected a duration such as 500ms, 30s or 2m.');
+  return ms;
 }
 
 /** Parses one or more comma-separated addresses. */

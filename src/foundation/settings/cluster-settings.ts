@@ -19,7 +19,7 @@ import {
   parseBytesPerSecond,
   parseCount,
   parseDurationMs,
-} from './units.js';
+} from '../base/units/index.js';
 import {
   METRICS_PREFIXES_MAX,
   parseAuditRules,

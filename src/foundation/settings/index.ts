@@ -46,7 +46,6 @@ export {
   type ConnectionRoom,
   type MemoryPlan,
 } from './memory.js';
-export { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from './units.js';
 export {
   dataDirectoryOf,
   describeSettings,

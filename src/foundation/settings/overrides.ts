@@ -4,7 +4,7 @@
  */
 import { SETTINGS, type SettingName } from './names.js';
 import type { NodeSettings } from './schema.js';
-import { describeByteSize, describeDurationMs } from './units.js';
+import { describeByteSize, describeDurationMs } from '../base/units/index.js';
 import { parseSettingText, settingOf } from './values.js';
 
 /** The value of a cluster setting with which each node uses its own. */

@@ -13,7 +13,7 @@ import {
   TLS_MODES,
   type RespListener,
 } from './listeners.js';
-import { parseByteSize } from './units.js';
+import { parseByteSize } from '../base/units/index.js';
 
 /** A value may be as long as a DNS name, which is the limit for the name of a Kubernetes node. */
 const LABEL = /^[A-Za-z][A-Za-z0-9._-]{0,31}=[A-Za-z0-9][A-Za-z0-9._:/-]{0,252}$/;

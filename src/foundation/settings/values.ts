@@ -2,7 +2,7 @@
  * Converts the text of a flag or environment variable to a setting's value. Also converts between flat dotted names and
  * the nested object that the schema validates.
  */
-import { parseByteSize, parseCount, parseDurationMs, parseRatio } from './units.js';
+import { parseByteSize, parseCount, parseDurationMs, parseRatio } from '../base/units/index.js';
 import { isSettingName, SETTING_NAMES, SETTINGS, type SettingName } from './names.js';
 import { splitWords } from './listeners.js';
 import { splitDeclaredRules } from './rules/index.js';

@@ -2,8 +2,8 @@
  * Parses the arguments of `ACL SETUSER`, which can express every change to a user. These are Redis' own arguments, plus
  * our extensions for roles, subjects and quotas.
  */
+import { parseByteSize } from '../../foundation/base/units/index.js';
 import { isChannelRule, isCommandRule, isKeyRule } from '../../shard/kv/acl/index.js';
-import { parseByteSize } from '../../foundation/settings/index.js';
 import { ACTIONS } from './actions.js';
 import { blankUser, rulesOfRole, type User, type UserTable } from './user-table.js';
 

@@ -2,6 +2,7 @@
  * Finds the cluster settings that have no effect on this node. They aren't rejected, because they may apply to other
  * nodes, or after a restart (docs/decisions/0155-settings-at-run-time.md).
  */
+import { describeByteSize } from '../../foundation/base/units/index.js';
 import type { MemberContext, NodeService } from '../../cluster/membership/index.js';
 import type { MetaState } from '../../cluster/meta/index.js';
 import { memoryLimits } from '../../cluster/replicas/index.js';
@@ -11,7 +12,6 @@ import {
   declaredSettings,
   declaredValueIn,
   declaringWordsOf,
-  describeByteSize,
   isOverrideName,
   type ClusterSettingName,
   type NodeSettings,

@@ -2,6 +2,7 @@
  * Turns the nodes' measurements into advice for `quorate doctor` and the console. Pure. There is no advice based on
  * fewer than `READS_MIN` reads, or for gains too small to notice.
  */
+import { describeByteSize, describeDurationMs } from '../../foundation/base/units/index.js';
 import {
   count,
   isSdkKey,
@@ -32,8 +33,6 @@ import type {
 } from '../../foundation/ports/index.js';
 import {
   clusterSettingsOf,
-  describeByteSize,
-  describeDurationMs,
   describeRule,
   rulesOf,
   type PrefixRule,

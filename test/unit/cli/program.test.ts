@@ -98,7 +98,12 @@ describe('help', () => {
     // The entry point loads the command line after it has checked the version of Node.js.
     const list = new Set([...graphOf('src/quorate.ts', false), ...graphOf('src/cli/index.ts', false)]);
     const outside = [...list].filter((name) => !name.startsWith('src/cli/'));
-    expect(outside.sort()).toEqual(['commander', 'src/foundation/base/addresses/index.ts', 'src/quorate.ts']);
+    expect(outside.sort()).toEqual([
+      'commander',
+      'src/foundation/base/addresses/index.ts',
+      'src/foundation/base/units/index.ts',
+      'src/quorate.ts',
+    ]);
     expect(list.size).toBeLessThan(14);
     const server = graphOf('src/cli/commands/server.ts', false);
     expect([...server].filter((name) => !name.startsWith('src/'))).toEqual(['commander']);

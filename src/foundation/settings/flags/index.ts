@@ -4,5 +4,4 @@
  */
 export * from '../names.js';
 export { REMOVED_SETTINGS, removedProblem } from '../removed.js';
-export { parseByteSize } from '../units.js';
 export { FLAG_DEFAULTS } from './defaults.js';

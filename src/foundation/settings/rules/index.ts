@@ -3,4 +3,3 @@
  * also loads the settings schema and is therefore slow.
  */
 export * from './prefix-rules.js';
-export { describeDurationMs } from '../units.js';

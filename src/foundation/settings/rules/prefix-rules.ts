@@ -4,7 +4,12 @@
  *
  *   rule:session:*  =  ttl=30m max-memory=1gb max-disk=20gb evict=lru redeliver=true ordered=true
  */
-import { describeByteSize, describeDurationMs, parseByteSize, parseDurationMs } from '../units.js';
+import {
+  describeByteSize,
+  describeDurationMs,
+  parseByteSize,
+  parseDurationMs,
+} from '../../base/units/index.js';
 
 /** A rule's setting is named with this prefix, followed by the rule's pattern. */
 export const RULE_SETTING = 'rule:';

@@ -1,10 +1,9 @@
 /** Which sizes and cluster settings are accepted, and the errors for invalid ones. */
 import { describe, expect, it } from 'vitest';
+import { describeByteSize, parseByteSize } from '../../../../src/foundation/base/units/index.js';
 import {
   clusterSettingsOf,
-  describeByteSize,
   loadSettings,
-  parseByteSize,
   readClusterSetting,
 } from '../../../../src/foundation/settings/index.js';
 

@@ -1,6 +1,7 @@
 /** Whatever the CLI or the console displays for a setting can be typed in again. */
 import { expect, test } from 'vitest';
 
+import { parseByteSize, parseDurationMs } from '../../../../src/foundation/base/units/index.js';
 import { withUnit } from '../../../../console/data/setting-units.js';
 import {
   CLUSTER_SETTING_NAMES,
@@ -8,8 +9,6 @@ import {
   describeRule,
   describeSettings,
   loadSettings,
-  parseByteSize,
-  parseDurationMs,
   readClusterSetting,
   readRule,
   type LoadedSettings,

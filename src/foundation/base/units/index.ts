@@ -1,7 +1,7 @@
 /**
- * Parses and formats sizes, durations, counts and ratios. The parsers accept whatever the CLI and the console display,
- * such as `1.5 GiB`, `90,500 ms` and `2 h 5 min`. They return null for other text, and for numbers that aren't safe
- * integers.
+ * A separate entry point of `base`, which parses and formats sizes, durations, counts and ratios. The parsers accept
+ * whatever the CLI and the console display, such as `1.5 GiB`, `90,500 ms` and `2 h 5 min`. They return null for other
+ * text, and for numbers that aren't safe integers.
  *
  * A size is a whole number of bytes, or a number with a unit. As in Redis, `kb`, `mb`, `gb` and `tb` (and `KiB`
  * and so on) are powers of 1024, while `k`, `m`, `g` and `t` are powers of 1000. A duration is a whole number of
@@ -44,32 +44,37 @@ export function describeByteSize(bytes: number): string {
   return String(bytes);
 }
 
-const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+const UNITS = [
+  { name: 'd', ms: 86_400_000 },
+  { name: 'h', ms: 3_600_000 },
+  { name: 'm', ms: 60_000 },
+  { name: 's', ms: 1000 },
+  { name: 'ms', ms: 1 },
+];
 const BARE_NUMBER = new RegExp(`^${WHOLE}$`);
-const DURATION_PART = new RegExp(String.raw`(${NUMBER})\s*(ms|s|min|m|h|d)\s*`, 'gy');
+const partIn = (unit: string): string => String.raw`(?:(${NUMBER})\s*(?:${unit})\s*)?`;
+/** Has one group for each unit, in the order of `UNITS`. */
+const DURATION = new RegExp(`^${UNITS.map(({ name }) => partIn(name === 'm' ? 'min|m' : name)).join('')}$`);
 
 /** `bareUnitMs` is the unit of a number that has none. Several parts must go from larger to smaller units. */
 export function parseDurationMs(given: string, bareUnitMs = 1): number | null {
   const text = given.trim();
   if (BARE_NUMBER.test(text)) return scaled(text, bareUnitMs);
+  const numbers = text === '' ? null : DURATION.exec(text);
+  if (numbers === null) return null;
   let ms = 0;
-  let length = 0;
-  let lastUnitMs = Infinity;
-  for (const [part, number = '', unit = ''] of text.matchAll(DURATION_PART)) {
-    const unitMs = UNIT_MS[unit === 'min' ? 'm' : unit] ?? NaN;
-    if (unitMs >= lastUnitMs) return null;
-    ms += scaled(number, unitMs) ?? NaN;
-    length += part.length;
-    lastUnitMs = unitMs;
+  let group = 1;
+  for (const unit of UNITS) {
+    const number = numbers[group++];
+    if (number !== undefined) ms += scaled(number, unit.ms) ?? NaN;
   }
-  return length > 0 && length === text.length && Number.isSafeInteger(ms) ? ms : null;
+  return Number.isSafeInteger(ms) ? ms : null;
 }
 
 /** Formats a duration in the shortest form that is still exact, always with a unit. */
 export function describeDurationMs(ms: number): string {
-  const units = Object.entries(UNIT_MS).reverse();
-  const [unit, unitMs] = units.find(([, size]) => ms % size === 0) ?? ['ms', 1];
-  return `${ms / unitMs}${unit}`;
+  const unit = UNITS.find((each) => ms % each.ms === 0);
+  return unit === undefined ? `${ms}ms` : `${ms / unit.ms}${unit.name}`;
 }
 
 const COUNT = new RegExp(String.raw`^(${WHOLE})(?:\s*([a-z/]+))?$`);
