@@ -5,8 +5,6 @@ import {
   FLAG_DEFAULTS,
   flagOf,
   isOperatorSetting,
-  REMOVED_SETTINGS,
-  removedProblem,
   SETTING_NAMES,
   SETTINGS,
   type SettingName,
@@ -51,11 +49,6 @@ export function define(server: Command, { deps, setExitCode }: CommandSetup): vo
   server.optionsGroup('Tuning:');
   for (const name of SETTING_NAMES)
     if (!SETTINGS[name].isCommon) server.addOption(optionOf(name).hideHelp(!isOperatorSetting(name)));
-  for (const name of REMOVED_SETTINGS.keys()) {
-    const flag = `--${flagOf(name)}`;
-    server.addOption(new Option(`${flag} [VALUE]`).hideHelp());
-    server.on(`option:${flagOf(name)}`, () => server.error(`error: ${removedProblem(name, flag)}`));
-  }
   server.action(async (options: Record<string, string | boolean | undefined>) => {
     const flags = flagsFrom(options);
     const configPath = typeof options['config'] === 'string' ? options['config'] : null;

@@ -37,7 +37,6 @@ import { isOperatorSetting, isSettingName } from './names.js';
 import { nearestName } from './nearest.js';
 import { isOverrideName, NODE, OVERRIDE_ROWS } from './overrides.js';
 import { rulesOf } from './rules/index.js';
-import { removedProblem } from './removed.js';
 import { RESTART_REASONS } from './restart-reasons.js';
 import { MEMORY_BYTES_MIN } from './schema.js';
 import type { ListenerKind, Network } from '../ports/index.js';
@@ -508,8 +507,6 @@ export function clusterSettingText({ settings }: SettingsState, name: ClusterSet
 }
 
 export function unknownSetting(name: string): string {
-  const removed = removedProblem(name);
-  if (removed !== null) return removed;
   if (isSettingName(name) && isOperatorSetting(name) && !isOverrideName(name))
     return `${name} is a node setting that needs a restart: ${RESTART_REASONS[name]}`;
   const near = nearestName(name, CLUSTER_SETTING_NAMES);

@@ -101,9 +101,6 @@ export const RESP_LISTENERS_MAX = 16;
 const FORM =
   'HOST:PORT[,routing=forward|moved|sentinel][,advertise=HOST:PORT][,tls=off|optional|required][,auth=off]';
 const OPTIONS = new Set(['routing', 'advertise', 'tls', 'auth']);
-const NO_TRANSACTIONS_OPTION =
-  'the option "transactions" no longer exists, because requests are always atomic across shards. Remove it. ' +
-  'To avoid the cost of cross-shard transactions, give related keys a common hash tag, or use routing=moved with a Redis Cluster client';
 
 export type ListenersResult =
   | { readonly ok: true; readonly listeners: readonly RespListener[] }
@@ -148,7 +145,6 @@ function fromText(text: string): RespListener | string {
   for (const option of options) {
     const equals = option.indexOf('=');
     const name = option.slice(0, Math.max(0, equals));
-    if (name === 'transactions') return NO_TRANSACTIONS_OPTION;
     if (name === 'tls') tls.unshift(option.slice(equals + 1));
     else if (TLS_OVERRIDE_NAMES.has(name)) tls.push(option);
     else if (!OPTIONS.has(name)) {
@@ -161,7 +157,6 @@ function fromText(text: string): RespListener | string {
 
 function fromObject(value: unknown): RespListener | string {
   if (typeof value !== 'object' || value === null || Array.isArray(value)) return `expected ${FORM}`;
-  if ('transactions' in value) return NO_TRANSACTIONS_OPTION;
   const unknown = Object.keys(value).find((name) => name !== 'address' && !OPTIONS.has(name));
   if (unknown !== undefined) {
     return `unknown field "${unknown}"; expected address, routing, advertise, tls or auth`;

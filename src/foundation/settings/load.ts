@@ -23,7 +23,6 @@ import {
   type SettingName,
 } from './names.js';
 import { nearestName } from './nearest.js';
-import { REMOVED_SETTINGS, removedProblem } from './removed.js';
 import { nodeSettingsSchema, type NodeSettings } from './schema.js';
 import { isRemembered, missingFlagProblem, rememberedPart } from './stored-flags.js';
 import {
@@ -231,7 +230,7 @@ function readFile(file: SettingsText | null, collector: Collector): void {
 }
 
 function unknownNameProblem(name: string): string {
-  if (!isSection(name)) return removedProblem(name) ?? `unknown setting ${name}${suggestion(name)}`;
+  if (!isSection(name)) return `unknown setting ${name}${suggestion(name)}`;
   const inner = SETTING_NAMES.filter((setting) => setting.startsWith(`${name}.`));
   return `${name} is a section, and takes no value of its own; its settings are ${inner.join(', ')}`;
 }
@@ -251,11 +250,6 @@ function readEnvironment(
     known.add(variable);
     const text = environment[variable];
     if (text !== undefined) collector.putText(name, text, 'environment', variable);
-  }
-  for (const name of REMOVED_SETTINGS.keys()) {
-    const variable = environmentVariableOf(name);
-    known.add(variable);
-    if (environment[variable] !== undefined) collector.problems.push(removedProblem(name, variable) ?? '');
   }
   for (const variable of Object.keys(environment)) {
     if (!variable.startsWith(PREFIX) || known.has(variable)) continue;

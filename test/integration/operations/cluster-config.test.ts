@@ -96,7 +96,6 @@ describe('quorate config', () => {
     ['replicas', '10', 'expected a number from 1 to 9'],
     ['limits.requestTimeoutMs', '1', 'expected 100ms to 10m, or node'],
     ['limits.valueBytesMax', '20mb', 'raise limits.grpcMessageBytesMax first'],
-    ['health.logWriteMs', '1m', 'was removed'],
     ['raft.tickMs', '10', 'needs a restart: a wrong value'],
     ['memory.min', '1mb', 'there is no cluster setting "memory.min": did you mean memory.max?'],
   ])('rejects %s = %s, shows the accepted values, and changes nothing', async (name, value, words) => {

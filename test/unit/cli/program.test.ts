@@ -143,16 +143,10 @@ describe('server', () => {
 });
 
 describe('flags that are not for operators', () => {
-  it('a removed flag is an error that names the alternative', async () => {
-    const { servers, code, err } = await run(['server', '--feed-events-max', '5']);
-    expect([servers, code]).toEqual([[], 2]);
-    expect(err).toContain('feed.bytesMax');
-  });
-
-  it('neither removed nor internal flags are in the help', async () => {
+  it('internal flags are not in the help', async () => {
     const { out } = await run(['server', '--help']);
     expect(out).toContain('--feed-bytes-max');
-    expect(out).not.toMatch(/--internal|--feed-events-max/);
+    expect(out).not.toContain('--internal');
   });
 });
 

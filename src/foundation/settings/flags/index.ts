@@ -3,5 +3,4 @@
  * takes longer than printing the help.
  */
 export * from '../names.js';
-export { REMOVED_SETTINGS, removedProblem } from '../removed.js';
 export { FLAG_DEFAULTS } from './defaults.js';

@@ -295,11 +295,6 @@ describe('RESP listeners', () => {
     expect(load({ yaml: 'resp: 127.0.0.1:1\n' }).settings.resp).toEqual([PLAIN]);
   });
 
-  it('reject the removed option "transactions", and name the alternatives', () => {
-    const yaml = 'resp: { address: "127.0.0.1:1", transactions: fast }\n';
-    expect(() => load({ yaml })).toThrow(/no longer exists.*hash tag.*routing=moved/);
-  });
-
   it('are stored and read back; the one address that earlier versions stored still loads', () => {
     const first = load({ flags: { resp: TEXTS.join(' ') } });
     expect(load({ stored: first.toStore }).settings.resp).toEqual([PLAIN, MOVED]);
@@ -320,7 +315,7 @@ describe('RESP listeners', () => {
     ['127.0.0.1:1,advertise=a:0', 'advertise: expected a port from 1'],
     ['127.0.0.1:70000', 'expected a port from 0 to 65535'],
     ['7379', 'expected HOST:PORT'],
-    ['127.0.0.1:1,transactions=fast', 'requests are always atomic across shards. Remove it'],
+    ['127.0.0.1:1,transactions=fast', 'unknown option "transactions=fast"'],
     [' ', 'expected HOST:PORT[,routing=forward|moved|sentinel][,advertise=HOST:PORT]'],
     ['127.0.0.1:1 127.0.0.1:1,routing=moved', '127.0.0.1:1 is already used by resp'],
     ['127.0.0.1:7600', '127.0.0.1:7600 is already used by grpc'],
