@@ -46,24 +46,9 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/profile.js'),
   },
   {
-    name: 'tail',
-    summary: 'the causes of tail latency: checkpoints, garbage collections and long event loop iterations',
-    load: () => import('./suites/tail.js'),
-  },
-  {
-    name: 'scaling',
-    summary: 'CPU time per command as keys, shards and values grow, as a chart',
-    load: () => import('./suites/scaling.js'),
-  },
-  {
     name: 'scale-out',
     summary: 'messages, bytes, socket writes, log entries and fsyncs per command as nodes are added',
     load: () => import('./suites/scale-out.js'),
-  },
-  {
-    name: 'memory',
-    summary: 'memory per key, compared with a Map and Redis',
-    load: () => import('./suites/memory.js'),
   },
   {
     name: 'sizing',
@@ -91,19 +76,9 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/transactions.js'),
   },
   {
-    name: 'types',
-    summary: 'lists, hashes, sets, sorted sets and streams: rates, memory, and removing millions of elements',
-    load: () => import('./suites/types.js'),
-  },
-  {
     name: 'tier',
     summary: 'Zipf reads with 90 % of the keys in the cold tier',
     load: () => import('./suites/tier.js'),
-  },
-  {
-    name: 'observing',
-    summary: 'the overhead of key sampling and the slow log',
-    load: () => import('./suites/observing.js'),
   },
   {
     name: 'proxy',
@@ -111,19 +86,9 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/proxy.js'),
   },
   {
-    name: 'moves',
-    summary: 'what clients notice when nodes join or leave and shards move',
-    load: () => import('./suites/moves.js'),
-  },
-  {
     name: 'split',
     summary: 'the pause and the latency of writes while a large shard splits, or a long list moves',
     load: () => import('./suites/split.js'),
-  },
-  {
-    name: 'backup',
-    summary: 'p99 latency during a backup, and the time to restore a million keys',
-    load: () => import('./suites/backup.js'),
   },
   {
     name: 'import',

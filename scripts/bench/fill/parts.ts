@@ -8,7 +8,7 @@ import { valuesOf } from '../../../chaos/processes/parse-metrics.js';
 import { inDirectory, print, type BenchContext } from '../bench-context.js';
 import type { LoadResult } from '../load/meter.js';
 import type { RespLoadConfig } from '../load/resp-load.js';
-import { measureNode } from '../memory/servers.js';
+import { measureNode } from './node-memory.js';
 import { cpuSecondsOf, hasTool, REDIS_PROGRAM, until } from '../processes/children.js';
 import { runGenerator } from '../processes/drivers.js';
 import { align, whole } from '../results/report.js';

@@ -6,7 +6,7 @@
 import { table } from '../../docs/table.js';
 import { whole } from '../results/report.js';
 import type { Figures } from '../results/targets.js';
-import { text } from '../scaling/plot.js';
+import { text } from '../results/svg.js';
 
 export const ITEMS = 2000;
 export const SHARDS = 4;

@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { table } from '../../docs/table.js';
 import { withBlocks } from '../results/docs-table.js';
-import { text } from '../scaling/plot.js';
+import { text } from '../results/svg.js';
 import { COUNTS, scaleOutProblems, type Measurement } from './counts.js';
 import { WORKLOAD_NAMES, type WorkloadName } from './workloads.js';
 

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { BenchContext } from '../bench-context.js';
-import { residentBytesOf } from '../memory/servers.js';
+import { residentBytesOf } from '../fill/node-memory.js';
 import { cpuSecondsOf, until } from '../processes/children.js';
 import type { Figures } from '../results/targets.js';
 import type { Words } from './client.js';

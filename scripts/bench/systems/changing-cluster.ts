@@ -1,7 +1,6 @@
-/** A cluster of server processes whose nodes join, leave and restart during a benchmark. */
+/** A cluster of server processes that a benchmark manages through its control calls. */
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { pathToFileURL } from 'node:url';
 
 import { createGrpcControlClient } from '../../../src/adapters/index.js';
 import type {
@@ -13,8 +12,7 @@ import type {
 } from '../../../src/foundation/ports/index.js';
 import { freePorts } from '../../../chaos/processes/own-ports.js';
 import { inDirectory, type BenchContext } from '../bench-context.js';
-import { until, type Child, type Children } from '../processes/children.js';
-import type { CounterClient } from '../load/checked-load.js';
+import type { Child, Children } from '../processes/children.js';
 
 const PROGRAM = path.resolve('dist/bin/quorate.js');
 const SHARDS = 16;
@@ -23,23 +21,12 @@ const STEP_MS_MAX = 300_000;
 const POLL_MS = 200;
 const RETRY_MS = 250;
 const TRIES = 40;
-/** How long systemd and Docker wait before restarting a crashed process. */
-const SUPERVISOR_MS = 100;
-/** The time allowed for a shell to start. */
-const SHELL_MS = 200;
 
-export interface Node {
-  /** The node's number in start order. Use `idOf` for the id that the cluster assigned. */
-  readonly number: number;
+interface Node {
   readonly grpc: string;
   readonly resp: string;
-  readonly http: string;
-  readonly args: readonly string[];
-  readonly log: string;
-  child: Child;
+  readonly child: Child;
 }
-
-export type SdkClient = CounterClient & { set(key: string, value: Uint8Array): Promise<unknown> };
 
 export class ChangingCluster {
   readonly nodes: Node[] = [];
@@ -77,16 +64,8 @@ export class ChangingCluster {
     await this.ask('config', { action: 'set', name: 'shards.autoSplit', value: 'off' });
   }
 
-  /** Connects the built SDK to all current nodes. */
-  async connect(): Promise<SdkClient> {
-    const sdk = (await import(pathToFileURL(path.resolve('dist/src/roots/sdk.js')).href)) as {
-      connect(options: { endpoints: readonly string[] }): Promise<SdkClient>;
-    };
-    return sdk.connect({ endpoints: this.nodes.map(({ grpc }) => grpc) });
-  }
-
   /** Starts another node, which joins the cluster. */
-  async start(): Promise<Node> {
+  private async start(): Promise<void> {
     const [grpc = '', peer = '', resp = '', http = ''] = (await freePorts(4)).map(
       (port) => `127.0.0.1:${port}`,
     );
@@ -96,46 +75,8 @@ export class ChangingCluster {
     const own = ['--watch-parent', '--data', path.join(this.scratch, `n${number}`), '--log-level', 'warn'];
     const args = [PROGRAM, 'server', ...own, ...listen, ...join, ...this.flags];
     const log = path.join(this.scratch, `n${number}.log`);
-    const node = { number, grpc, resp, http, args, log, child: this.spawn(args, log) };
-    this.nodes.push(node);
-    return node;
-  }
-
-  /** Stops the node and returns its exit code, or null after SIGKILL. */
-  async stop(node: Node, signal: 'SIGTERM' | 'SIGKILL'): Promise<number | null> {
-    node.child.process.kill(signal);
-    await node.child.ended;
-    return node.child.code;
-  }
-
-  startAgain(node: Node): void {
-    node.child = this.spawn(node.args, node.log);
-  }
-
-  /**
-   * Restarts the node as a supervisor would, and returns its exit code. The new process is spawned in advance, because
-   * spawning blocks this process, and with it the load, for tens of milliseconds.
-   */
-  async restart(node: Node, signal: 'SIGTERM' | 'SIGKILL'): Promise<number | null> {
-    const command = ['sh', '-c', 'read -r _ && exec "$@"', 'sh', process.execPath, ...node.args];
-    const successor = this.children.start('node', command, node.log, this.scratch);
-    await sleep(SHELL_MS);
-    const code = await this.stop(node, signal);
-    if (signal === 'SIGKILL') await sleep(SUPERVISOR_MS);
-    successor.process.stdin?.write('\n');
-    node.child = successor;
-    return code;
-  }
-
-  isReady(node: Node): Promise<boolean> {
-    return fetch(`http://${node.http}/readyz`).then(
-      ({ ok }) => ok,
-      () => false,
-    );
-  }
-
-  ready(node: Node): Promise<void> {
-    return until(() => this.isReady(node), `node ${node.number} is ready`, STEP_MS_MAX);
+    const child = this.children.start('node', [process.execPath, ...args], log, this.scratch);
+    this.nodes.push({ grpc, resp, child });
   }
 
   /** Sends the request to each node in turn until one responds. */
@@ -165,13 +106,6 @@ export class ChangingCluster {
     return this.ask('cluster', { forwarded: false, noWait: true });
   }
 
-  async idOf({ grpc }: Node): Promise<number> {
-    const { nodes } = await this.describeCluster();
-    const id = nodes.find(({ addresses }) => addresses.grpc === grpc)?.id;
-    if (id === undefined) throw new Error(`${grpc} is not a cluster member`);
-    return id;
-  }
-
   manage(what: AdminRequest): Promise<ManageResponse> {
     return this.ask('manage', { ...what, dryRun: false, forwarded: false });
   }
@@ -188,9 +122,5 @@ export class ChangingCluster {
     throw new Error(
       `the cluster did not settle in time: ${JSON.stringify((await this.describeCluster()).plans.at(-1))}`,
     );
-  }
-
-  private spawn(args: readonly string[], log: string): Child {
-    return this.children.start('node', [process.execPath, ...args], log, this.scratch);
   }
 }

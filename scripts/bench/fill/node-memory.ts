@@ -1,16 +1,13 @@
-/** Measures the memory of a Quorate node and of redis-server after filling them over RESP. */
+/** Measures the memory of a Quorate node after filling it over RESP. */
 import { readFileSync } from 'node:fs';
 import net from 'node:net';
-import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { freePorts } from '../../../chaos/processes/own-ports.js';
 import type { BenchContext } from '../bench-context.js';
-import { until } from '../processes/children.js';
-import { isListening } from '../systems/listening.js';
 import { startSingle } from '../systems/quorate.js';
-import { KEY_BYTES, overheadBytes, VALUE_BYTES, writeKey } from './cases.js';
 
+const KEY_BYTES = 16;
+const VALUE_BYTES = 32;
 const BATCH_KEYS = 1000;
 /** The wait before measuring, so that the server can settle and run its idle maintenance. */
 const SETTLE_MS = 5000;
@@ -21,31 +18,13 @@ export async function measureNode(context: BenchContext, directory: string, keys
   return measure(node.forwardPorts[0] as number, node.pids[0] as number, keys).finally(() => node.stop());
 }
 
-export async function measureRedis(context: BenchContext, directory: string, keys: number): Promise<number> {
-  const [port = 0] = await freePorts(1);
-  const args = [
-    'redis-server',
-    '--port',
-    String(port),
-    '--bind',
-    '127.0.0.1',
-    '--dir',
-    directory,
-    '--save',
-    '',
-  ];
-  const child = context.children.start('redis-server', args, path.join(directory, 'redis.log'), directory);
-  await until(() => isListening(port), 'redis-server is listening', 20_000);
-  return measure(port, child.pid, keys).finally(() => child.stop());
-}
-
 async function measure(port: number, pid: number, keys: number): Promise<number> {
   await fill(port, Math.min(keys, BATCH_KEYS)); // warm up, so that connections and compiled code aren't counted
   await sleep(SETTLE_MS);
   const before = residentBytesOf(pid);
   await fill(port, keys);
   await sleep(SETTLE_MS);
-  return overheadBytes(residentBytesOf(pid) - before, keys);
+  return (residentBytesOf(pid) - before) / keys - KEY_BYTES - VALUE_BYTES;
 }
 
 export function residentBytesOf(pid: number): number {
@@ -81,4 +60,14 @@ function fill(port: number, keys: number): Promise<void> {
     });
     socket.on('error', reject);
   });
+}
+
+/** Writes the name of key `n`, `key:` and twelve digits. */
+function writeKey(key: Uint8Array, n: number): void {
+  let rest = n;
+  key.set([0x6b, 0x65, 0x79, 0x3a]);
+  for (let at = KEY_BYTES - 1; at >= 4; at--) {
+    key[at] = 0x30 + (rest % 10);
+    rest = Math.floor(rest / 10);
+  }
 }
