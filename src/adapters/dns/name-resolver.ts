@@ -3,6 +3,8 @@
  *
  * Each new connection looks its name up again. If DNS is slow or fails, the connection uses the name's last known
  * addresses, and the lookup continues for the connections after it.
+ *
+ * The AWS SDK's own calls for credentials may still use the system's resolver. They run in the CLI, and never in a node.
  */
 import { isIP, type LookupFunction } from 'node:net';
 import type { DnsProblem, DnsProblemKind, Logger } from '../../foundation/ports/index.js';

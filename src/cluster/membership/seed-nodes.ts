@@ -3,6 +3,8 @@
  * every address that a node remembers may be wrong, and only the operator's addresses still work
  * (docs/decisions/0028-changed-addresses.md). One response is enough, because the responding node knows where the other
  * nodes are.
+ *
+ * Over gRPC, a node accepts addresses only in the responses to these calls, and never those that a caller claims to have.
  */
 import type { Fatal, MonoMs, NodeId } from '../../foundation/base/index.js';
 import type { Clock, ControlClient, HelloResponse, Instance } from '../../foundation/ports/index.js';

@@ -7,6 +7,8 @@
  * Encoding:
  *   u8 layout 1 | u64 last id | u32 count | (u64 id | event)…
  *   | u32 count | (u32 node | u64 boot number | u64 sequence)…
+ *
+ * A full list drops the oldest event of its most frequent kind, so that a flood doesn't push out rare events.
  */
 import {
   count,

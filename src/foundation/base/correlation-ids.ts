@@ -1,6 +1,8 @@
 /**
  * Correlation IDs identify one request's log lines across all nodes (docs/decisions/0067-logs-of-requests.md). They are
  * W3C trace IDs.
+ *
+ * An ID isn't secret and proves nothing, because a client can send any ID.
  */
 import { Prng } from './prng.js';
 

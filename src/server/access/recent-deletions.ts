@@ -4,6 +4,9 @@
  * a request allocates nothing.
  *
  * A request is added when it is admitted, so this class doesn't know whether it actually deleted anything.
+ *
+ * Keys are identified by a 32-bit hash, so a full buffer shows a wrong sender for about one key in 500,000. Times are
+ * reported as ages on the monotonic clock, so wrong wall clocks don't reorder the requests of different nodes.
  */
 import { hashBytes, type MonoMs } from '../../foundation/base/index.js';
 import type { DeletionRequest } from '../../foundation/ports/index.js';

@@ -2,6 +2,9 @@
  * Estimates hit rate and memory use by key prefix (docs/decisions/0120-prefix-statistics.md). Read counts come from the
  * key sampler. Memory use is estimated on demand, by sampling the keys of one replica of each shard. Commands do no
  * extra work for either.
+ *
+ * Listing a prefix in `metrics.prefixes` shows every scraper whether such keys exist, so it needs the same permission as
+ * changing a rule.
  */
 import {
   copyBytes,
