@@ -97,11 +97,18 @@ export function historyOfTerm(term: Term): number {
 
 // Limits on the terms, versions, indexes and IDs that a peer reports. These numbers are persisted and only increase, so
 // accepting one near the end of the range would leave no space for later ones. A node therefore rejects any number that
-// healthy peers couldn't have reached since it was last in contact with them. docs/decisions/0035-term-jumps.md
-// explains each limit.
+// healthy peers couldn't have reached since it was last in contact with them. See
+// docs/decisions/0035-term-jumps.md.
 
+/**
+ * For terms and versions. An election takes at least one timeout, so a node that was down for a year has missed at most
+ * 2^27 terms by default, or 2^31 with the lowest settings. A version grows by one per change, and a recovery adds 2^20
+ * or more to both.
+ */
 const LEAP_MAX = 2 ** 32;
+/** Ten years at 100,000 entries per second. */
 const INDEX_LEAP_MAX = 2 ** 45;
+/** A replica ID grows by one per move, and by 1,000 or more per recovery. */
 const ID_LEAP_MAX = 2 ** 20;
 /** The highest term or version that is accepted. It leaves space for 2^32 more. */
 const HIGHEST_PLAUSIBLE = Number.MAX_SAFE_INTEGER - LEAP_MAX;

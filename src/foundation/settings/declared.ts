@@ -51,7 +51,10 @@ export function declaredSettings(settings: NodeSettings): DeclaredSetting[] {
   return [...named, ...readDeclaredRules(settings.rule, settings.storage).settings];
 }
 
-/** Reads the values of `--rule`. */
+/**
+ * Reads the values of `--rule`. A rule has no spaces, so that one pair of double quotes works in every shell, and a
+ * variable can hold several rules.
+ */
 export function readDeclaredRules(texts: readonly string[], storage: NodeSettings['storage']): DeclaredRules {
   const rules = new Map<string, PrefixRule>();
   const problems: string[] = [];

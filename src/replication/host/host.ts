@@ -650,7 +650,8 @@ const RESTART_MS_MAX = 30_000;
  * (replication/group/snapshots/replica-checkpoints.ts).
  *
  * Invariant: work is postponed for at most half of the time, however often nodes restart. This allowance is enough to
- * cover a rolling restart.
+ * cover a rolling restart at about five seconds per node. Repairs pause too, which matters little, because they start
+ * only after a node has been down for minutes.
  */
 export class RestartWatch {
   /** The start of the current period. */

@@ -4,7 +4,7 @@
  * when a checkpoint is loaded. An out-of-order chunk is rejected and has no effect.
  *
  * If a transfer is interrupted, the file is kept, and the next transfer of the same file resumes after its valid
- * prefix. A complete file that fails verification is deleted.
+ * prefix. A complete file that fails verification is deleted, so that a corrupt prefix isn't resumed forever.
  */
 import { assert } from '../../../foundation/base/index.js';
 import type { Clock, Done, Files, OpenFile, Timers } from '../../../foundation/ports/index.js';

@@ -300,7 +300,8 @@ export class Digest {
 
   /**
    * Mixes in a multiple of 16 bytes. As in xxHash32, there are four sums that each take every fourth word, so the CPU
-   * can compute them in parallel.
+   * can compute them in parallel. That shortens restarts, which hash every item. If several words are corrupt and all
+   * of them go into the same sum, this goes unnoticed with a probability of 2^-32.
    */
   private stripes(view: DataView, start: number, end: number): void {
     let p = this.a | 0;
