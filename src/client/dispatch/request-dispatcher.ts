@@ -9,6 +9,9 @@
  * The number and size of pending operations are limited, and operations beyond the limits are rejected immediately
  * (operation-table.ts). Each node is sent only as many operations as it can handle at a time (send-windows.ts), and
  * the rest wait here.
+ *
+ * Sending before the end of the turn makes messages smaller, and lowers the throughput. Smaller call objects, grpc-js'
+ * low-level call API, and Node's `http2` in place of grpc-js didn't make a warm client faster.
  */
 import {
   AddressBook,

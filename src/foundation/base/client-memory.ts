@@ -4,6 +4,9 @@
  * Each consumer, such as a connection, reports its size to an account. While the total is above the limit, the front
  * ends apply backpressure. If that doesn't help, the largest consumers are evicted, except for those whose clients are
  * still reading.
+ *
+ * Not counted are queued pub/sub deliveries, a read's result while it is built, and the long strings that a node puts
+ * together from slices, of which there are at most four for each other node.
  */
 import { ALLOCATIONS } from './allocations.js';
 import type { InputBudget } from './input-budget.js';

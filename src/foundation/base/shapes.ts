@@ -8,6 +8,8 @@ const samples: object[] = [];
  * On an idle node, garbage collection drops the hidden class ("shape") of any class without live instances, and V8 then
  * discards all optimized code that uses it. Object literals need no sample, because V8 keeps their shapes, unless they
  * use a spread. The sample is modified, and must not be used.
+ *
+ * To find such classes, run a node with `node --trace-deopt`, and look for "weak objects" after a pause.
  */
 export function keepShape(sample: object): void {
   // A class gets a new shape when an integer field first holds a double, which even a log index can be. A field that has

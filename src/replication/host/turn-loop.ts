@@ -12,6 +12,8 @@
  *   7. Forwarded commands and their replies join the frames from step 4, so that each peer needs one socket write.
  *
  * Frames are thus sent in parallel with the log write, and one fsync covers all groups.
+ * These variants made no difference beyond noise: one batch of proposals in flight per node, a minimum interval between log
+ * writes, no turns during a log write, no early turns, and forwarding writes only together with Raft frames.
  *
  * Invariants:
  * - Turns don't nest, and at most one log write is in flight.

@@ -6,6 +6,7 @@
  * Data commands are encoded just as they are outside a transaction. Commands that need no shard run after the shards
  * have responded (late-commands.ts), so a message is published only once the transaction has taken effect. SELECT and
  * SCRIPT run immediately, because they determine what later commands mean.
+ * Nothing is encoded before EXEC, because of such a SELECT, and because Redis reports the commands' errors only then.
  */
 import {
   appendCommand,
