@@ -6,6 +6,9 @@
  *
  * These calls bypass the dispatcher, because they need none of its deadlines and circuit breakers, and would hold up its
  * queues.
+ *
+ * A pop's elements are returned only once the node has responded to the confirmation, so that a worker that exits right
+ * afterward causes no duplicate.
  */
 import { copyBytes, isTransient, QuorateError, type MonoMs } from '../../foundation/base/index.js';
 import {

@@ -3,6 +3,9 @@
  *
  * The first window length counts in the key itself, and a *claim* beside the key records that length. Any other length counts
  * in a *side counter*. A length never uses the key while its side counter exists, so it has one counter at a time.
+ *
+ * A program that makes no claims shares the key's count, and ends it early if it uses a shorter window. A crash leaves
+ * only keys that expire, or a counter without a TTL, which the next request gives one.
  */
 import { concatBytes, encodeUtf8, slotOfKey } from '../../foundation/base/index.js';
 import { CacheSetCondition, type Comparison } from '../../foundation/cache-codec/index.js';

@@ -4,6 +4,9 @@
  * Ordering and sessions are per shard, so a call must wait in the queue of its first key's shard. Unless command-keys.ts
  * lists the command, the client guesses that the first argument is that key. If it isn't, the server runs nothing and
  * returns the key's position, and the client sends the call again. Blocking commands take another path (blocking/).
+ *
+ * If a popped element can't be decoded, it isn't pushed back. That would be a second write, which can fail, and the
+ * next pop would fail on the same element.
  */
 import {
   copyBytes,

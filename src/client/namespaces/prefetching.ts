@@ -1,6 +1,13 @@
 /**
  * Reads keys into a near cache before the application asks for them: the keys that are related to a key it has read,
  * and the cluster's hot keys (docs/decisions/0157-sdk-prefetching.md).
+ *
+ * A prefetch is linearizable, but shares the queue of stale reads. In the leader's queue, it could keep an earlier,
+ * rejected write to its key from being retried. It isn't ordered with writes, so it skips a key that is being written.
+ *
+ * Hot keys don't come from `Monitor/TopKeys`, which needs an administrative permission and lists only 100 keys for all
+ * prefixes. With a prefix filter there, a monitoring user could guess hidden key names byte by byte. A node counts the
+ * reported hits of all users together, so a busy namespace can displace another's hot keys.
  */
 import { decodeExactUtf8, encodeUtf8 } from '../../foundation/base/index.js';
 import { checkOptions, invalidArgument, readInteger } from '../arguments.js';

@@ -16,6 +16,10 @@
  *   `onMissed` before it delivers a later one.
  * - A leader announces the newest number whenever a node may lack batches that no later one would reveal: in each term, and
  *   after a frame was lost. It first repeats the batches that it has kept.
+ *
+ * A connection's PUBLISH takes another path than its scripts, so it first waits for a sync with their shards' leaders,
+ * and a script waits for the reply to an earlier PUBLISH. A slot migration doesn't wait for the source shard's
+ * messages, but takes several commits longer than they do.
  */
 import {
   ByteReader,

@@ -8,6 +8,8 @@
  *
  * A read that follows reads at the leader waits for their replies. If it followed them to the leader instead, a client
  * that always has a read pending would never return to its own node.
+ *
+ * A recall never produces a reply, which could make the client submit a write ahead of the remaining reads.
  */
 import {
   Consistency,

@@ -7,6 +7,9 @@
  * slot migration. A reader gets either all events after its position, in order, or the
  * reason why they aren't available. The retained events are called the window. The feed knows the Raft term of every
  * entry from the start of the window to the last applied entry.
+ *
+ * In a benchmark of overwrites with a full window, a SET took 1.02 times as much CPU time with the feed as without it
+ * (the median of 31 runs on a busy machine, which ranged from 0.7 to 1.3). Reading took 0.12 µs per event.
  */
 import {
   copyInto,

@@ -5,6 +5,10 @@
  *   sequence                  the pop's result, or nil once it is undone
  *   sequence + 1              the client's claim, which keeps the pop's node from requeueing it
  *   sequence + UNDO_DISTANCE  u32 size of the elements at the result's end | undo record without values
+ *
+ * Once the session has ended, the shard can't tell whether the client has claimed or requeued the pop, so a copy at the
+ * node could duplicate it. The shard therefore keeps the reply for the session's whole life, even if its user is out of
+ * room. A pop under a `redeliver` rule isn't stored for the call, because the shard undoes it by itself.
  */
 import { ByteWriter, readU32 } from '../../../foundation/base/index.js';
 import { hasTaken, KvError, SessionKind, Tag } from '../../protocol/index.js';

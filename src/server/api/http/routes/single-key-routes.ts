@@ -1,4 +1,9 @@
-/** Routes for single keys. Each key is a resource whose ETag is its version. */
+/**
+ * Routes for single keys. Each key is a resource whose ETag is its version.
+ *
+ * Two statuses depart from RFC 9110, and clients rely on them. A PUT that creates a key returns 200 instead of 201, and
+ * a change of a missing key with If-Match returns 412 instead of 404.
+ */
 import {
   concatBytes,
   EMPTY_BYTES,

@@ -1,6 +1,8 @@
 /**
  * The commands of a Sentinel listener (docs/decisions/0143-sentinel.md). Its clients may have no user, so nothing here
  * may reach data, users or other clients.
+ *
+ * With `auth=off`, any AUTH is accepted unchecked, so that the listener can't be used to guess passwords.
  */
 import { Outcome, writeArray, writeBulkText } from '../../../../shard/protocol/index.js';
 import { helpSubcommand, type CommandContext, type NodeCommand } from '../command-context.js';

@@ -5,6 +5,10 @@
  *
  *   primarySurvey   u64 epoch | u32 primary
  *   its reply       u64 epoch | u32 primary | u8 1 if the sender is healthy | u8 1 if it reaches that primary
+ *
+ * A node is healthy if it is ready, and has recently heard from a majority of the voters of most shards, so health
+ * doesn't depend on elections. A former primary that is cut off closes all its Redis connections, because it can't tell
+ * which of them came through Sentinel.
  */
 import { encodeUtf8, type ByteWriter, type MonoMs, type NodeId } from '../../../../foundation/base/index.js';
 import { BusTopic, type MessageBus } from '../../../../cluster/bus/index.js';

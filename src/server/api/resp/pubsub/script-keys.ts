@@ -5,6 +5,9 @@
  *
  * A message is sent at once, so it arrives before any later change that the same node sends
  * (cluster/bus/key-changes.ts).
+ *
+ * A follower passes a script on to the leader if it reads an undeclared key for such a client. The key is tracked only
+ * after the read, and by then a follower's node may have received its next change and ignored it.
  */
 import { ByteReader, ByteWriter, type NodeId } from '../../../../foundation/base/index.js';
 import { BusTopic, type MessageBus } from '../../../../cluster/bus/index.js';

@@ -4,6 +4,10 @@
  * MONITOR output, with this topic and payload:
  *
  *   monitorLine   the line, as UTF-8
+ *
+ * A script's commands are reported by the replica that runs it. They aren't part of its result, which is replicated
+ * state and counts against the work budget, so results are the same with and without a monitor. A leader change may
+ * lose or repeat such lines.
  */
 import { decodeUtf8, encodeUtf8, type NodeId } from '../../../../foundation/base/index.js';
 import type { Clock, Timers } from '../../../../foundation/ports/index.js';

@@ -2,6 +2,9 @@
  * Adds a transaction's PUBLISH commands to the transaction itself, so that the shard's leader sends their messages in the
  * order of the writes (docs/decisions/0043-messages-between-clients.md). They remain late commands (late-commands.ts),
  * but then only find out how many clients got each message.
+ *
+ * Each node counts a message's receivers under its random receipt, and the client's node collects the counts through
+ * the leader. If the leader fails in between, the count may be too low.
  */
 import { ByteWriter, copyBytes, type Slot } from '../../../../foundation/base/index.js';
 import { ACROSS_SHARDS } from '../../../gateway/port.js';

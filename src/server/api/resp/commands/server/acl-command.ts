@@ -1,6 +1,10 @@
 /**
  * The ACL command, which presents the cluster's users in Redis' terms. A change applies to all nodes, and is durable
  * when the reply is sent.
+ *
+ * ACL LOG omits denials inside scripts, because the replicas that run a script know its rules, but not its user or
+ * client. A rule for a first argument, such as `+select|0`, counts only if it follows the last rule for the whole
+ * command, and checks without arguments, such as those of gRPC operations, ignore it.
  */
 import {
   DEFAULT_USER,

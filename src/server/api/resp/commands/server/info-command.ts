@@ -18,6 +18,9 @@ import { sentinelRows } from '../sentinel-command.js';
 //
 // `used_memory` is the memory of the tables, which `maxmemory` limits. The process uses more, as `used_memory_rss`
 // shows. The `allocator_*` fields describe the tables' arenas.
+//
+// Tools fail if a field is missing, so one that isn't measured is 0. It is omitted only if a 0 would be false, as for
+// `Keysizes`, `subexpiry`, `expired_subkeys`, `total_blocking_keys` and the event loop's statistics.
 
 const SECONDS_A_DAY = 86_400;
 /** Redis' LRU clock counts seconds in 24 bits. */
