@@ -9,6 +9,11 @@
  *
  * A writer may read a marker just before step 1, and store its value afterward. The round of step 2 finds that value.
  * The round after it keeps a released marker that has a value after all, such as one that was being renamed.
+ *
+ * That last round protects the writers that don't know the flag: a Redis client that renames a value, and the SDK of 0.1.0
+ * if its value has a TTL. Such a value is lost if it was written between the two steps, the search missed it, and the node
+ * then fails or stops leading the marker's shard. The search counts as no use of a key, but reads each cold string from its
+ * disk.
  */
 import {
   ALL_SLOTS,

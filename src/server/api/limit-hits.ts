@@ -1,4 +1,9 @@
-/** Counts the errors that a node's clients get because of a limit, and remembers which commands and scripts got them. */
+/**
+ * Counts the errors that a node's clients get because of a limit, and remembers which commands and scripts got them.
+ *
+ * It recognizes an error by its text. So limits that share an error share a name, and a script's error that looks like a
+ * limit's is counted too.
+ */
 import {
   countLimitHit,
   type LimitHit,

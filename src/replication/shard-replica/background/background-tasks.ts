@@ -2,6 +2,9 @@
  * The cleanup that a shard's leader proposes on its own: removing expired keys and hash fields, enforcing prefix rules,
  * moving cold items back into memory, and dropping the keys that a slot migration left behind. A task only builds its
  * next command, and background-work.ts decides when.
+ *
+ * Reaping doesn't compact the table. Keys that were written together tend to expire together, and compaction moved about
+ * four of them for each one that was removed, which was half of the cost.
  */
 import type { ByteWriter, Counter, MonoMs } from '../../../foundation/base/index.js';
 import { stepsForWrite } from '../../../shard/compute/index.js';

@@ -1,6 +1,9 @@
 /**
  * Commands on HyperLogLogs (types/hyperloglog.ts). Each works on a dense copy in the context's scratch buffer, and
  * stores it at the end. `c.command.options` is `IS_DENSE` if the result must be stored in that form.
+ *
+ * PFCOUNT uses a count that Redis has cached in the value, but stores none, because counting takes much less than a write to
+ * the log. Storing the count in each PFADD would slow down writes, and the bytes would still differ from Redis'.
  */
 import { KeyUse } from '../acl/index.js';
 import {

@@ -4,7 +4,7 @@
  * Changing the names therefore needs a new cluster version.
  */
 
-/** The latest Redis version whose data commands Quorate has (docs/decisions/0148-newer-commands.md). */
+/** The latest Redis version whose data commands Quorate has (docs/design/data.md#commands). */
 export const REDIS_VERSION = '8.6.2';
 
 const NAMES = `

@@ -1,6 +1,10 @@
 /**
  * SORT and SORT_RO. The keys that BY and GET read are treated like a script's undeclared keys
  * (docs/decisions/0145-hyperloglog-geo-sort.md). Nothing is changed until all of them have been read.
+ *
+ * As in Redis, a pattern needs permission to read all keys, so the call doesn't carry its user's rules. The shard then can't
+ * tell which keys that user may have placed, and the gateway adds that to the link. Outside a script, the shard records no
+ * link, or a user who may only read could pin any keys to one shard. So the keys are placed after a split, and not before.
  */
 import { ByteWriter, copyInto, EMPTY_BYTES, PlacementHint } from '../../../foundation/base/index.js';
 import { KeyUse } from '../acl/index.js';

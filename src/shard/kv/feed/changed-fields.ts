@@ -3,6 +3,10 @@
  * they differ between replicas (docs/decisions/0149-facts-outside-the-state.md).
  *
  *   a list of fields:   (u16 length | field)…
+ *
+ * Every replica records them, so that a new leader can repeat them with their events. They aren't charged to the work
+ * budget, and commands can't read them. A transaction with more than the replica keeps loses its first names, a restart or a
+ * snapshot loses all, and a script across shards names no fields. Keyspace and keyevent channels aren't affected.
  */
 import { ByteReader, ByteWriter, EMPTY_BYTES } from '../../../foundation/base/index.js';
 

@@ -1,6 +1,9 @@
 /**
  * No policy evicts a lease, so a cache limits how many it accepts (docs/decisions/0183-what-is-evictable.md). Keys whose prefix
  * has a memory limit are bounded by that instead, so one user's leases can't use up another's limit.
+ *
+ * The replicas check the limit when they apply a write, so it also covers scripts and copies. Held leases can always be
+ * renewed. Only a burst of EXPIREs on values that look like leases, or a new rule that gives them a TTL, can exceed it.
  */
 import { DATABASE_COUNT } from '../../protocol/index.js';
 import type { LifetimeCharges } from '../../store/index.js';

@@ -1,6 +1,9 @@
 /**
  * Computes and verifies the hash of a shard's whole state, and keeps its recent history. The hash is used to compare
  * replicas.
+ *
+ * Applying a mark doesn't freeze the tables. Only a request for the hashes does, because replaying a mark after a restart
+ * would otherwise make every replica retain old items.
  */
 import {
   ByteWriter,

@@ -1,6 +1,8 @@
 /**
  * The loop that runs a script. It advances the top frame of the call stack, and unwinds the stack after errors. A frame
  * runs either a Lua function or a task. A task is library code that is written as a generator (`Task`).
+ *
+ * Reusing call frames, and inlining less to make the machine code smaller, didn't make a job queue's scripts faster.
  */
 import type { Pausable } from '../../compute/index.js';
 import { ALL, INSTRUCTION_WORDS, Op, OP_MASK, REGISTER_MASK, type Ops } from '../compiler/bytecode.js';

@@ -11,6 +11,9 @@
  * Positions order a producer's messages by arrival. A position is the message's ID, or the previous position plus one if
  * that is higher. It can be, because XIDMPRECORD accepts the ID of any entry. Messages that follow the highest possible
  * ID share that position, and are ordered by name.
+ *
+ * Lookups ignore expired messages, and new messages remove them, so expiry needs no timer. A stream that gets no more
+ * idempotent messages keeps its last ones until XCFGSET changes a setting.
  */
 import { copyBytes, IDEMPOTENCE_DEFAULT, type ByteWriter } from '../../../foundation/base/index.js';
 import { beginRecord } from './collection.js';

@@ -9,6 +9,9 @@
  *
  * The other numbers in the head are wide, meaning that they always take nine bytes. If the stream's last ID is the same as
  * its last entry's ID, the head stores 0-0 instead. That way, adding an entry doesn't change the head.
+ *
+ * Every change gives the key a new version, even marking a consumer as seen, because rollbacks, slot migrations and copies
+ * recognize a value by its version.
  */
 import {
   copyBytes,
