@@ -32,7 +32,10 @@ import { mayRetry } from './retries.js';
 const POLL_MS = 50;
 
 const RETRY_MS = 2000;
-/** A smaller change of the clocks' offset may come from drift, and doesn't justify copying everything again. */
+/**
+ * A smaller change of the clocks' offset may come from drift, and doesn't justify copying everything again. A jump of the
+ * source's clock is noticed only when the follower reconnects.
+ */
 const CLOCK_JUMP_MS_MIN = 2000;
 
 export interface FollowResult {

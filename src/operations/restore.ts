@@ -484,7 +484,8 @@ async function select(
 
 /**
  * Checks that the cluster has kept the restored keys. Keys may have been evicted, or lost when a shard was recovered.
- * If so, this throws, and the next run writes all keys again.
+ * If so, this throws, and the next run writes all keys again. The count can miss the loss of a key that was about to
+ * expire, or that has a TTL and was written by an earlier run.
  */
 async function checkCount(
   { calls, nowMs }: Job,

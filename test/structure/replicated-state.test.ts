@@ -1,9 +1,9 @@
-/** New replicated state needs a row in decision 0126, which says what each kind of copy does with it. */
+/** New replicated state needs a row in docs/design/copies.md, which says what each kind of copy does with it. */
 import { readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { expect, test } from 'vitest';
 
-const DECISION = 'docs/decisions/0126-state-in-copies.md';
+const PAGE = 'docs/design/copies.md';
 
 /** Returns the source of a file, or of all files in a directory. */
 function sourceOf(place: string): string {
@@ -44,11 +44,9 @@ test.each([
       ),
   ],
 ])('every %s is accounted for in copies', (_kind, list) => {
-  const rows = readFileSync(DECISION, 'utf8').match(/^\|.*/gm)?.join('\n') ?? '';
+  const rows = readFileSync(PAGE, 'utf8').match(/^\|.*/gm)?.join('\n') ?? '';
   const names = list();
   expect(names.length).toBeGreaterThan(5);
   const missing = names.filter((name) => !rows.includes(`\`${name}\``));
-  expect(missing, `make backups, exports and standbys handle this state, and add it to ${DECISION}`).toEqual(
-    [],
-  );
+  expect(missing, `make backups, exports and standbys handle this state, and add it to ${PAGE}`).toEqual([]);
 });

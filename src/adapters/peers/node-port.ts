@@ -22,6 +22,7 @@ import { closeServer, listenOn, peekFirstBytes, type Admit, type Protect } from 
 
 /** The accept queue is long, because all other nodes may connect at the same time. */
 const BACKLOG = 512;
+/** The limits on connections that haven't authenticated yet: their number, and the time for each step. */
 const UNIDENTIFIED_MAX = 256;
 const UNIDENTIFIED_MS = 2000;
 const HTTP2 = new TextEncoder().encode('PRI ');

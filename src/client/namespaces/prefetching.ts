@@ -47,7 +47,10 @@ export class Prefetching {
     private readonly settings: NamespaceSettings,
   ) {}
 
-  /** The application has read this value. Its `prefetch` function runs after that read has returned. */
+  /**
+   * The application has read this value. Its `prefetch` function runs after that read has returned. A prefetch doesn't
+   * count as a read, so it never triggers another one.
+   */
   onRead(key: string, value: unknown): void {
     const { prefetch } = this.settings;
     if (prefetch === null || value === undefined) return;

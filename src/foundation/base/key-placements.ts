@@ -346,6 +346,7 @@ const FIRST_SEGMENT = /^\w[\w.@/-]*:/;
 /**
  * Suggests `quorate place` commands that would put a set of keys in one shard. The text goes into errors that a Lua
  * script can catch and act on, so it depends only on the keys, and not even on the current placements.
+ * It covers only the keys that one request has used so far, so a script's next error may suggest a broader placement.
  */
 export class PlacementHint {
   /** The first segment that all keys so far share, with one character per byte. Null before the first key. */

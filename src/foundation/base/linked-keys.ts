@@ -23,6 +23,7 @@ import { hasSlot, hasSlots, type SlotRange } from './ownership.js';
  * The value affects the results of replicated commands, so changing it requires a new cluster version.
  */
 export const LINK_KEPT_MS = 3 * 24 * 3_600_000;
+/** A key that is longer, or isn't printable ASCII, is named by a shorter prefix: `bull:` for `bull:café:1`. */
 export const LINK_PREFIX_BYTES_MAX = 128;
 /** The maximum number of a link's parts, and of its owned prefixes. */
 export const LINK_PARTS_MAX = 8;

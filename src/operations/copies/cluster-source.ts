@@ -49,7 +49,8 @@ export class ClusterSource implements Source {
   readonly name: string;
   /**
    * The cluster's ID, and then `SHARD.HISTORY` for each shard that has lost writes (docs/decisions/0125-rewinds.md), or
-   * `SHARD.?` for one that has had no known leader since the first contact.
+   * `SHARD.?` for one that has had no known leader since the first contact. Its first known history is accepted. With more
+   * than about 150 rewound shards, the text doesn't fit in the setting, and a restarted follower stops needlessly.
    */
   history: string | null = null;
   private isMapDue = false;

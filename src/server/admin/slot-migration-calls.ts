@@ -195,7 +195,7 @@ export function askSlotUsage(
   });
 }
 
-/** Weights slots by data size if there is enough data, and otherwise by load. */
+/** Weights slots by data size if there is enough data, and otherwise by load. An idle shard's slots weigh the same. */
 function weightsOf({ slots, slotUses }: SlotUsageResponse, range: SlotRange): SlotWeights {
   if (sizeOf(slots, range).totalBytes >= SIGNIFICANT_BYTES_MIN) {
     const bytes = new Map(slots.map(({ slot, memoryBytes }) => [slot, memoryBytes]));

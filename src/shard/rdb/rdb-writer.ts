@@ -1,6 +1,7 @@
 /**
  * Writes an RDB file (rdb-reader.ts) for Redis or Valkey with small buffers. The file's version depends on its values,
- * so the caller stores the body first, and then adds the header and the checksum.
+ * so the caller stores the body first, and then adds the header and the checksum. Only one stream's consumer
+ * groups are buffered whole, at about 60 bytes for each pending entry.
  */
 import {
   ByteWriter,
@@ -29,6 +30,7 @@ type Release = readonly [rdbVersion: number, name: string];
 
 /** The first release of each server that is known to load each feature. Both columns are in ascending order. */
 const FEATURES = {
+  // Older versions lack functions and some of a stream's counters.
   'basic types': { redis: [10, 'Redis 7.0'], valkey: [10, 'Valkey 7.2'] },
   'field expiry': { redis: [12, 'Redis 7.4'], valkey: [80, 'Valkey 9.0'] },
   'idempotent producers (XADD IDMP)': { redis: [13, 'Redis 8.6'], valkey: null },

@@ -328,6 +328,7 @@ function recentlyMoved({ state, settings, facts }: Round): Set<GroupId> {
 
 // ---- splits and merges --------------------------------------------------------------------------------------------
 
+/** After a split or merge was aborted, perhaps by an operator, the next one waits for `PLAN_REST_WINDOWS`. */
 function mayMigrateSlots({ state, settings, facts }: Round): boolean {
   const restMs = PLAN_REST_WINDOWS * settings.loadWindowMs;
   const wasAborted = state.plans.some(

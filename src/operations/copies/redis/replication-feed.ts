@@ -1,6 +1,9 @@
 /**
  * Receives a Redis server's changes by acting as its replica: PSYNC delivers a snapshot and then every write. After a
  * disconnect, the server resumes from the replica's offset, as long as that offset is still in its backlog.
+ *
+ * A change that the server doesn't send to its replicas is missed. In Redis 7.0, those are a consumer's idle time, the
+ * delivery count of a pending entry that its consumer reads again, and the zeros that a failed BITFIELD appends.
  */
 import { QuorateError } from '../../../foundation/base/errors/index.js';
 import { MalformedRdb, RdbReader } from '../../../shard/rdb/index.js';

@@ -39,11 +39,19 @@ export interface Activity {
 
 const namesOf = (text: string): ReadonlySet<string> => new Set(text.split(' '));
 const REPLACING = namesOf('flushall flushdb swapdb sflush trimslots cluster|flushslot replicaof slaveof');
-/** CONFIG SET may have turned notifications off for a moment, and CONFIG RESETSTAT may have hidden other calls. */
+/**
+ * CONFIG SET may have turned notifications off for a moment, and CONFIG RESETSTAT may have hidden other calls. Before
+ * Redis 7, they have no counters of their own, so that can be missed.
+ */
 const HIDING = namesOf('debug config|set config|resetstat');
+/**
+ * These send no notification. The list comes from comparing DUMP before and after each of Redis 7.0's writes, and adds
+ * later commands. For a stream without groups or producers, XCFGSET and XIDMPRECORD are copied with its next entry.
+ */
 const ONLY_GROUPS = namesOf('xreadgroup xack xclaim xautoclaim xnack xcfgset xidmprecord');
 const GROUPS = new Set([...ONLY_GROUPS, 'xackdel', 'xdelex']);
 const LIBRARIES = namesOf('function|load function|delete function|flush function|restore');
+/** The first two change a HyperLogLog's cached count or encoding without a notification, but not its members. */
 const IDLE = namesOf('pfcount pfdebug script script|load script|flush');
 /** Commands that Quorate doesn't have, and that change no key. */
 const HARMLESS = namesOf(

@@ -19,6 +19,7 @@ const CASE_BIT = 0x20;
 export const TEXT_BYTES_MAX = 512;
 /** Any 64-bit integer, which Redis' long doubles hold exactly, with all decimal places. */
 const SIGNIFICANT_DIGITS = 37;
+/** Entries from an older cluster version must give the same sums when they are replayed. */
 const SIGNIFICANT_DIGITS_BEFORE_VERSION_8 = 17;
 const FRACTION_DIGITS_MAX = 17;
 /** The maximum number of digits before the point, which is about the range of a double. */

@@ -91,6 +91,8 @@ export class Rule {
     this.redelivers = options.redeliver === true || parent?.redelivers === true;
     this.diskBytesMax = diskBytesMax;
     this.hasTier = diskBytesMax > 0 || parent?.hasTier === true;
+    // Writes are checked against the sum, so unused memory allowance can be spent on disk. A rule with only a memory limit
+    // counts the keys that a parent's tier has moved to disk too.
     this.ownCeilingBytes = bytesMax === 0 ? Infinity : this.ceilingOf(bytesMax + diskBytesMax);
     this.gainedBytes =
       partOfLimit(options.bytesMax + (options.diskBytesMax ?? 0), nextShare) - this.ownCeilingBytes;
