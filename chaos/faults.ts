@@ -17,6 +17,12 @@ import {
 import { callerAddress } from './cluster/links.js';
 import { losePackets } from './cluster/packet-loss.js';
 
+/**
+ * Some names need an explanation. `one-way` lets a node only send or only receive, `partial` cuts it off from one other
+ * node, and `flap` opens and closes a partition several times per second. `loss` drops packets, and `corrupt` flips a bit
+ * in a log or checkpoint. `coordinator` kills the coordinator's node, `transfer` moves a leadership, `migrate` moves a
+ * replica, `membership` drains and undrains a node, and `exchange` adds a new node and removes a healthy one.
+ */
 export const FAULTS = [
   'kill',
   'power',

@@ -1,8 +1,7 @@
 /**
  * The history of client requests and replies. The simulator, integration tests and chaos runs all use this format.
  *
- * Each operation is one line of JSON (docs/internals/testing.md explains each field). This file maintains these
- * invariants:
+ * Each operation is one line of JSON (`HistoryLine`). This file maintains these invariants:
  * - `fail` is only used if the operation was definitely never appended to the log, so it never takes effect.
  * - An `unknown` operation has `return_ns: null`. It may take effect at any time after its call, or never.
  * - A client number has at most one operation in flight, and isn't reused after an `unknown`.

@@ -2,9 +2,9 @@
  * Runs a fault plan (fault-plan.ts) against a cluster. Every fault ends on its own and may overlap with others. `stop`
  * ends all faults, repairs links, disks and clocks, and restarts every machine.
  *
- * To add a fault, name it in fault-plan.ts, write its action here, and describe its purpose in
- * docs/internals/testing.md. The action must use only its own generator, and either undo itself or be undone by
- * `repair`. Disk faults are in disk-faults.ts, and precisely timed faults are in strikes.ts.
+ * To add a fault, name it in fault-plan.ts, and write its action here. The action must use only its own generator, and
+ * either undo itself or be undone by `repair`. Disk faults are in disk-faults.ts, and precisely timed faults are in
+ * strikes.ts.
  */
 import type { Prng } from '../../../src/foundation/base/index.js';
 import { Administrators } from './administrators.js';

@@ -1,6 +1,14 @@
 /**
  * `npm run sim -- --raft-trace FILE [--seed N] [--events N] [--no-prevote] [--basic]` writes one group's trace for a
  * model check, instead of running simulations.
+ *
+ * etcd's TLA+ specification has no PreVote, read confirmations or leader transfers. A full trace also differs from it in
+ * five ways, which `--basic` avoids:
+ * - It has joint configurations, and etcd's trace reader supports only single changes.
+ * - An append that spans the receiver's commit index is accepted. In the model, the receiver only reports that index.
+ * - The reply to a snapshot is an ordinary `MsgAppResp`. The model expects a subtype that its reader never produces.
+ * - A leader may send one last heartbeat to a removed replica.
+ * - A configuration is durable as soon as it is applied, and in the model only at the next Ready.
  */
 import { randomInt } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
