@@ -11,11 +11,12 @@ import { freeze, git, restore } from './frozen-copy.js';
 import { nightly, type Host, type Request } from './nightly.js';
 import { SCHEDULE, type Schedule } from './parts.js';
 import { HUNG_PART_MINUTES, PART_MINUTES_MAX, UsageError } from './progress.js';
-import { RECORD_FILE, STATUS_PAGE, statusPage } from './report.js';
 import { runSteps, type StepOutcome } from './shell.js';
 
 /** The guard runs the base with this checkout's flags and settings. Update this when older commits no longer accept them. */
 const GUARD_BASE_OLDEST = '65f5b0d3';
+/** Once these results are committed, another machine can continue the run. */
+const RECORD_FILE = '.ci/nightly-results.json';
 /** How much of a part's log is printed if the part hasn't passed. */
 const TAIL_LINES = 40;
 
@@ -41,7 +42,7 @@ const command = new Command('.ci/nightly')
     "add options to the named parts' commands; the table shows them as reduced settings",
   )
   .option('--status', 'print the table of results; exit with 0 only if all parts have passed')
-  .option('--record', `copy the results so far to ${RECORD_FILE} and ${STATUS_PAGE}`)
+  .option('--record', `copy the results so far to ${RECORD_FILE}, for another machine`)
   .option('--list', 'print the names of the parts')
   .addOption(
     new Option('--fresh', 'discard the results, and start a new run').conflicts(['status', 'record']),
@@ -187,7 +188,6 @@ const host: Host = {
 const seed = seedText === undefined ? undefined : Number(seedText);
 try {
   process.exitCode = await nightly(SCHEDULE, { ...options, parts: command.args, seed }, host);
-  if (options.record) writeFileSync(STATUS_PAGE, statusPage('.'));
 } catch (error) {
   if (!(error instanceof UsageError)) throw error;
   command.error(`nightly: ${error.message}`, { exitCode: 2 });

@@ -70,7 +70,7 @@ export async function nightly(schedule: Schedule, request: Request, host: Host):
   if (saved === null && (request.status || request.record || request.retry))
     throw new UsageError(`there is no run; ${commandOf(request)} starts one`);
   if (saved !== null && (request.status || request.record)) {
-    host.print(report(saved, true));
+    host.print(report(saved));
     if (!request.record) return exitCodeOf(Object.values(saved.results));
     writeProgress(host.recordFile, saved);
     return 0;
@@ -132,7 +132,7 @@ export async function nightly(schedule: Schedule, request: Request, host: Host):
     say(`${part}: ${verdictOf(result)}, in ${duration(seconds)}`);
   }
 
-  if (!isOtherRun) host.print(`\n${report(progress, true)}`);
+  if (!isOtherRun) host.print(`\n${report(progress)}`);
   if (failedParts(progress).length > 0) {
     if (!isOtherRun) say(`commit a fix, and then ${commandOf(request)} --retry runs only the failed parts`);
     say(`to repeat a part in any checkout, run: QUORATE_TEST_SEED=${progress.seed} .ci/nightly PART`);

@@ -1,13 +1,6 @@
-/** The table of a nightly run's parts and verdicts, for the terminal and for the docs. */
-import path from 'node:path';
-
-import { withBlocks } from '../bench/results/docs-table.js';
+/** The table of a nightly run's parts and verdicts, for the terminal. */
 import { table } from '../docs/table.js';
-import { PART_MINUTES_MAX, readProgress, type Outcome, type Progress, type Result } from './progress.js';
-
-/** The results that `.ci/nightly --record` has copied into the repository, or `null`. */
-export const RECORD_FILE = 'docs/benchmarks/nightly.json';
-export const STATUS_PAGE = 'docs/get-started/stability.md';
+import { PART_MINUTES_MAX, type Outcome, type Progress, type Result } from './progress.js';
 
 const HEAD = ['Part', 'Verdict', 'Commit', 'Node.js', 'Duration', 'Notes'];
 const NOT_RUN = 'not run yet';
@@ -59,20 +52,11 @@ function totalOf(progress: Progress): string {
   ].join(' ');
 }
 
-/** Returns Markdown whose columns are aligned for a terminal if `isAligned` is set. */
-export function report(progress: Progress, isAligned: boolean): string {
+/** Returns Markdown with aligned columns. */
+export function report(progress: Progress): string {
   const rows = [HEAD, ...Object.entries(progress.results).map(rowOf)];
-  const widths = HEAD.map((_, i) => (isAligned ? Math.max(...rows.map((row) => row[i]?.length ?? 0)) : 0));
+  const widths = HEAD.map((_, i) => Math.max(...rows.map((row) => row[i]?.length ?? 0)));
   const [head = [], ...body] = rows.map((row) => row.map((cell, i) => cell.padEnd(widths[i] ?? 0)));
   const title = `The run of ${describeRun(progress)}, as of ${progress.updatedAt.slice(0, 10)}:`;
   return `${title}\n\n${table(head, body)}\n${totalOf(progress)}\n`;
-}
-
-export function statusPage(root: string): string {
-  const progress = readProgress(path.join(root, RECORD_FILE));
-  const text =
-    progress === null
-      ? 'No run has been recorded yet, and no single commit has passed the whole nightly run.\n'
-      : report(progress, false);
-  return withBlocks(root, STATUS_PAGE, { '.ci/nightly --record': text });
 }
