@@ -2,8 +2,6 @@
 import path from 'node:path';
 
 import { MEASURED_PAGES } from '../bench/results/docs-table.js';
-import { scaleOutChart, scaleOutPage } from '../bench/scale-out/page.js';
-import { STATUS_PAGE, statusPage } from '../nightly/report.js';
 import { alertRules, chartAlertRules } from './alerts.js';
 import { commandsPage } from './commands-page.js';
 import { dashboard } from './dashboard.js';
@@ -23,9 +21,6 @@ export const GENERATED_FILES: Readonly<Record<string, () => string>> = {
   ...Object.fromEntries(
     Object.entries(MEASURED_PAGES).map(([page, generate]) => [page, () => generate(ROOT)]),
   ),
-  [STATUS_PAGE]: () => statusPage(ROOT),
-  'docs/internals/scale-out.md': () => scaleOutPage(ROOT),
-  'docs/benchmarks/scale-out.svg': () => scaleOutChart(ROOT),
   'deploy/prometheus/alerts.yml': alertRules,
   'deploy/helm/quorate/files/alerts.yml': chartAlertRules,
   'deploy/grafana/dashboards/quorate.json': dashboard,

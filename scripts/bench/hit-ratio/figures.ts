@@ -74,6 +74,7 @@ export function hitRatioTables(figures: Figures): string {
     [
       ...group('**Mean, used for tuning**', tuning),
       ...group('**Mean, not used for tuning**', others),
+      line('**Mean of all**', all),
       ['Items held', ...setups.map((setup) => count(`items/${setup}/held`))],
     ],
   );
@@ -98,25 +99,14 @@ export function hitRatioTables(figures: Figures): string {
   return `${equalItems}\n${equalMemory}`;
 }
 
-/** A lead of up to this many points may not be there in the next run. */
-const NOISE_POINTS = 0.5;
-
-/** Each server's mean over all traces. A result is bold if it is clearly the best of its comparison. */
+/** For the README: each server's mean over all traces, with equal items and in the small node's memory. */
 export function hitRatioSummary(figures: Figures): string {
   const traces = tracesIn(figures);
   const tunedCount = traces.filter((trace) => TUNING_TRACES.has(trace)).length;
-  const setups = ['quorate-lfu', 'redis-lfu', 'memcached'] as const;
-  const lines = (['items', 'large', 'small'] as const).map((comparison) => {
-    const percents = setups.map((setup) => hitRatio(figures, comparison, setup, traces).toFixed(1));
-    const [best = 0, second = 0] = percents.map(Number).sort((a, b) => b - a);
-    const isClear = Number((best - second).toFixed(1)) > NOISE_POINTS;
-    return [
-      `${comparison === 'items' ? 'Equal capacity' : 'Equal memory'}: ${titleOf(figures, comparison)}`,
-      ...percents.map((percent) => (isClear && Number(percent) === best ? `**${percent}%**` : `${percent}%`)),
-    ];
-  });
-  const title = `Mean of ${traces.length} traces (${tunedCount} used for tuning)`;
-  return table([title, ...setups.map((setup) => SETUPS[setup].label)], lines);
+  const percent = (comparison: Comparison, setup: Setup): string =>
+    `${hitRatio(figures, comparison, setup, traces).toFixed(1)}%`;
+  return `On ${traces.length} traces (${tunedCount} used for tuning), \`lfu\` hits ${percent('items', 'quorate-lfu')} with room for as many
+items as Redis (${percent('items', 'redis-lfu')}) and Memcached (${percent('items', 'memcached')}). In the same ${titleOf(figures, 'small')} per node, it holds fewer items and hits ${percent('small', 'quorate-lfu')}.`;
 }
 
 const WIDTH = 720;

@@ -3,19 +3,20 @@
  * `npm run docs` generates the tables from those files, so the pages always match the measurements.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
+import os from 'node:os';
 import path from 'node:path';
 
 import { table } from '../../docs/table.js';
 import { hitRatioChart, hitRatioSummary, hitRatioTables } from '../hit-ratio/figures.js';
 import { commitOf, type Conditions } from '../processes/machine.js';
+import { scaleOutChart, scaleOutTable, type Mode, type SavedScaleOut } from '../scale-out/figures.js';
 import {
   fillTable,
   floorTables,
-  programSummary,
+  missedTargetsTable,
   programTables,
   ratioCell,
   requestCpuTable,
-  targetTable,
 } from './figure-tables.js';
 import {
   experimentSummary,
@@ -35,16 +36,14 @@ import { zonesSummary, zonesTable } from './zone-figures.js';
 
 const README = 'README.md';
 const PAGE = 'docs/reference/benchmarks.md';
-const COMPARISON_PAGE = 'docs/get-started/comparison.md';
-const TARGETS_PAGE = 'docs/internals/benchmarks.md';
 const RESULTS_FILE = 'docs/benchmarks/newest.json';
 const FIGURES_FILE = 'docs/benchmarks/targets.json';
 const SIZING_PAGE = 'docs/operations/sizing.md';
 const SIZING_FILE = 'docs/benchmarks/sizing.json';
-const ZONES_PAGE = 'docs/guides/zones.md';
-const QUEUES_PAGE = 'docs/guides/queues.md';
 const EXPERIMENT_FILE = 'docs/benchmarks/queues.json';
 const HIT_RATIO_CHART = 'docs/benchmarks/hit-ratio.svg';
+const SCALE_OUT_FILE = 'docs/benchmarks/scale-out.json';
+const SCALE_OUT_CHART = 'docs/benchmarks/scale-out.svg';
 const NOT_MEASURED = 'Not measured yet.\n';
 const END = '<!-- end -->\n';
 
@@ -71,28 +70,12 @@ const LOADS: Readonly<Record<string, string>> = {
   'failover.leader-killed': 'time until all shards accept writes after a node is killed',
 };
 
-/** The rows that the comparison page shows. */
-const COMPARED = [
-  'node.writes.64x1',
-  'node.reads.64x1',
-  'grpc.writes.64x1',
-  'single.writes.50x1',
-  'single.writes.50x16',
-];
-
 /** Each page or chart with measured figures, and the function that regenerates it. */
 export const MEASURED_PAGES: Readonly<Record<string, (root: string) => string>> = {
   [README]: readmePage,
   [PAGE]: benchmarksPage,
-  [COMPARISON_PAGE]: comparisonPage,
-  [TARGETS_PAGE]: targetsPage,
   [SIZING_PAGE]: sizingPage,
-  [ZONES_PAGE]: (root) =>
-    withBlocks(root, ZONES_PAGE, { 'npm run bench -- zones --docs': tablesOf(root, 'zones', zonesTable) }),
-  [QUEUES_PAGE]: (root) =>
-    withBlocks(root, QUEUES_PAGE, {
-      'npm run e2e -- queues --docs': experimentTable(load(root, EXPERIMENT_FILE)),
-    }),
+  [SCALE_OUT_CHART]: (root) => scaleOutChart(load(root, SCALE_OUT_FILE)),
   [HIT_RATIO_CHART]: (root) =>
     hitRatioChart(load<SavedFigures>(root, FIGURES_FILE)['hit-ratio']?.figures ?? {}),
 };
@@ -159,28 +142,43 @@ export function saveSizing(
 }
 
 export function saveExperiment(root: string, runs: readonly ExperimentRun[]): void {
-  const conditions = `${new Date().toISOString().slice(0, 10)}, commit ${commitOf(root)}`;
+  const machine = machineOf({
+    cpu: os.cpus()[0]?.model ?? 'unknown',
+    cores: os.cpus().length,
+    memoryBytes: os.totalmem(),
+    node: process.version,
+  });
+  const conditions = `${new Date().toISOString().slice(0, 10)}, commit ${commitOf(root)}, ${machine}`;
   save(root, EXPERIMENT_FILE, { conditions, runs });
+}
+
+/** Replaces the saved measurement of the same workload and size. `workloads` is the order of the table's rows. */
+export function saveScaleOut(
+  root: string,
+  mode: Mode,
+  measured: SavedScaleOut[Mode][number],
+  workloads: readonly string[],
+): void {
+  const saved = load<SavedScaleOut>(root, SCALE_OUT_FILE);
+  const order = (a: typeof measured, b: typeof measured): number =>
+    workloads.indexOf(a.workload) - workloads.indexOf(b.workload) || a.nodes - b.nodes;
+  saved[mode] = [...saved[mode].filter((each) => order(each, measured) !== 0), measured].sort(order);
+  save(root, SCALE_OUT_FILE, saved);
 }
 
 function rounded(figures: Figures): Figures {
   return Object.fromEntries(Object.entries(figures).map(([name, value]) => [name, Number(value.toFixed(4))]));
 }
 
-function summaryOf({
-  date,
-  commit,
-  cpu,
-  cores,
-  memoryBytes,
-  node,
-  redis,
-  valkey,
-  method,
-}: Conditions): string {
-  const machine = `${cores} cores (${cpu}), ${Math.round(memoryBytes / 2 ** 30)} GiB`;
+function machineOf(machine: Pick<Conditions, 'cpu' | 'cores' | 'memoryBytes' | 'node'>): string {
+  const { cpu, cores, memoryBytes, node } = machine;
+  return `${cores} cores (${cpu}), ${Math.round(memoryBytes / 2 ** 30)} GiB, Node.js ${versionIn(node)}`;
+}
+
+function summaryOf(conditions: Conditions): string {
+  const { date, commit, redis, valkey, method } = conditions;
   const more = (valkey ? `, Valkey ${versionIn(valkey)}` : '') + (method ? `, ${method}` : '');
-  return `${date.slice(0, 10)}, commit ${commit}, ${machine}, Node.js ${versionIn(node)}, Redis ${versionIn(redis)}${more}`;
+  return `${date.slice(0, 10)}, commit ${commit}, ${machineOf(conditions)}, Redis ${versionIn(redis)}${more}`;
 }
 
 function load<T>(root: string, file: string): T {
@@ -190,7 +188,7 @@ function load<T>(root: string, file: string): T {
 function save(
   root: string,
   file: string,
-  saved: SavedResults | SavedFigures | SavedSizing | SavedExperiment,
+  saved: SavedResults | SavedFigures | SavedSizing | SavedExperiment | SavedScaleOut,
 ): void {
   writeFileSync(path.join(root, file), `${JSON.stringify(saved, null, 2)}\n`);
   for (const [page, generate] of Object.entries(MEASURED_PAGES))
@@ -204,17 +202,24 @@ function tablesOf(root: string, suite: string, format: (figures: Figures) => str
   return `${format(run.figures)}\n\`npm run bench -- ${suite}\`: ${run.conditions}.\n`;
 }
 
-/** The README leaves out the conditions of each run, and links to the pages that have them. */
+/** Only the README repeats figures. It leaves out the conditions of each run, and links to the page that has them. */
 function readmePage(root: string): string {
-  const { 'hit-ratio': hits, zones } = load<SavedFigures>(root, FIGURES_FILE);
-  return withBlocks(root, README, {
-    'npm run bench -- hit-ratio --docs': hits === undefined ? NOT_MEASURED : hitRatioSummary(hits.figures),
-    'npm run bench -- zones --docs': zones === undefined ? NOT_MEASURED : zonesSummary(zones.figures),
-    'npm run e2e -- queues --docs': experimentSummary(load(root, EXPERIMENT_FILE)),
-  });
+  const { ycsb, 'hit-ratio': hits, zones } = load<SavedFigures>(root, FIGURES_FILE);
+  const headlines = [
+    ['Speed', 'mixed-reads-and-writes', ycsb && ycsbSummary(ycsb.figures)],
+    ['Hit ratio', 'hit-ratio', hits && hitRatioSummary(hits.figures)],
+    ['Local reads', 'zones', zones && zonesSummary(zones.figures)],
+    ['Failovers', 'failover-experiment', experimentSummary(load(root, EXPERIMENT_FILE))],
+  ] as const;
+  const items = headlines.map(
+    ([title, anchor, summary = NOT_MEASURED]) =>
+      `- **[${title}](${PAGE}#${anchor}).** ${summary.trimEnd().replaceAll('\n', '\n  ')}\n`,
+  );
+  return withBlocks(root, README, { 'npm run docs': items.join('') });
 }
 
 function benchmarksPage(root: string): string {
+  const runs = Object.values(load<SavedFigures>(root, FIGURES_FILE));
   return withBlocks(root, PAGE, {
     'npm run bench -- targets --docs': tablesOf(root, 'targets', floorTables),
     'npm run bench -- programs --docs': tablesOf(root, 'programs', programTables),
@@ -222,23 +227,11 @@ function benchmarksPage(root: string): string {
     'npm run bench -- hit-ratio --docs': tablesOf(root, 'hit-ratio', hitRatioTables),
     'npm run bench -- fill --docs': tablesOf(root, 'fill', fillTable),
     'npm run bench -- --docs': docsTable(load<SavedResults>(root, RESULTS_FILE)),
+    'npm run bench -- zones --docs': tablesOf(root, 'zones', zonesTable),
+    'npm run e2e -- queues --docs': experimentTable(load(root, EXPERIMENT_FILE)),
+    'npm run bench -- scale-out --docs': scaleOutTable(load(root, SCALE_OUT_FILE)),
+    'npm run docs': missedTargetsTable(runs.map(({ figures }) => figures)),
   });
-}
-
-function comparisonPage(root: string): string {
-  return withBlocks(root, COMPARISON_PAGE, {
-    'npm run bench -- --docs': docsTable(load<SavedResults>(root, RESULTS_FILE), COMPARED),
-    'npm run bench -- programs --docs': tablesOf(root, 'programs', programSummary),
-    'npm run bench -- ycsb --docs': tablesOf(root, 'ycsb', ycsbSummary),
-    'npm run bench -- hit-ratio --docs': tablesOf(root, 'hit-ratio', hitRatioSummary),
-  });
-}
-
-function targetsPage(root: string): string {
-  const tables = ['programs', 'targets', 'ycsb', 'zones', 'fill'].map((suite) =>
-    tablesOf(root, suite, targetTable),
-  );
-  return withBlocks(root, TARGETS_PAGE, { 'npm run docs': tables.join('\n') });
 }
 
 function sizingPage(root: string): string {
@@ -257,7 +250,7 @@ function sizingPage(root: string): string {
 }
 
 /** Returns a page in which the text between each command's markers is replaced. */
-export function withBlocks(root: string, file: string, blocks: Readonly<Record<string, string>>): string {
+function withBlocks(root: string, file: string, blocks: Readonly<Record<string, string>>): string {
   let page = readFileSync(path.join(root, file), 'utf8');
   for (const [command, text] of Object.entries(blocks)) {
     const marker = `<!-- begin: written by ${command} -->\n`;
@@ -271,8 +264,8 @@ export function withBlocks(root: string, file: string, blocks: Readonly<Record<s
 }
 
 /** Shows Quorate's figure and the paired ratio, but not the other system's figure (see figure-tables.ts). */
-export function docsTable({ conditions, rows }: SavedResults, ids = Object.keys(LOADS)): string {
-  const lines = ROWS.filter((row) => ids.includes(row.id)).map((row) => {
+export function docsTable({ conditions, rows }: SavedResults): string {
+  const lines = ROWS.filter((row) => row.id in LOADS).map((row) => {
     const peer = peerOf(row);
     const system = peer?.startsWith('etcd') ? 'etcd' : 'Redis';
     return [

@@ -7,7 +7,7 @@
  */
 import { table } from '../../docs/table.js';
 import { PROGRAM_LABELS, SETUPS } from './program-figures.js';
-import { decimals, verdictCells } from './report.js';
+import { decimals } from './report.js';
 import { FLOOR_LOADS, checkMeasuredTargets, type Figures } from './targets.js';
 
 function cell(figures: Figures, name: string): string {
@@ -53,7 +53,8 @@ export function floorTables(figures: Figures): string {
         ...cells(`single.${load}`, `node.${load}/single`, `single.${load}.cpu`, `node.${load}.cpu`),
       ]),
   );
-  return [rates, latencies, replication].join('\n');
+  const sdk = `With pipelines and half writes, the SDK has ${cell(figures, 'sdk.mix.64x16/spread')} times the rate of a Redis Cluster client.\n`;
+  return [rates, latencies, replication, sdk].join('\n');
 }
 
 /** For the sizing guide. */
@@ -89,18 +90,6 @@ export function programTables(figures: Figures): string {
   return `${rates}\n${cpu}`;
 }
 
-/** For the comparison page: one node's ratios to Redis. */
-export function programSummary(figures: Figures): string {
-  return table(
-    ['One node, relative to Redis', 'Rate', 'CPU time'],
-    Object.entries(PROGRAM_LABELS).map(([program, label]) => [
-      label,
-      ratioCell(figures[`single.${program}/redis`]),
-      ratioCell(figures[`single.${program}.cpu/redis`]),
-    ]),
-  );
-}
-
 export function ratioCell(ratio: number | undefined): string {
   return ratio === undefined ? '-' : `${ratio.toFixed(2)} x`;
 }
@@ -115,6 +104,7 @@ const FILL_FIGURES = {
   'fill.long-stalls': 'event loop iterations over 10 ms, per node per minute',
   'restart.cpu': 'CPU seconds to restart one node',
   'restart.cpu/redis': 'the same, as a ratio to Redis',
+  'memory.per-key': 'bytes of overhead per key in memory, with 1,000,000 small keys',
 };
 
 export function fillTable(figures: Figures): string {
@@ -122,7 +112,11 @@ export function fillTable(figures: Figures): string {
   return table(['Measurement', 'Result'], lines);
 }
 
-export function targetTable(figures: Figures): string {
-  const [head = [], ...lines] = verdictCells(checkMeasuredTargets(figures));
-  return table(head, lines);
+/** Leaves out the results, which stand in the tables of their suites. */
+export function missedTargetsTable(runs: readonly Figures[]): string {
+  const lines = runs
+    .flatMap(checkMeasuredTargets)
+    .filter(({ state }) => state === 'missed')
+    .map(({ what, better, limit }) => [what, `${better === 'higher' ? 'at least' : 'at most'} ${limit}`]);
+  return lines.length === 0 ? 'Every measured target is reached.\n' : table(['Measurement', 'Target'], lines);
 }

@@ -1,4 +1,4 @@
-/** The results of `npm run e2e -- queues --docs`, as text for the README and the guide to job queues. Pure. */
+/** The results of `npm run e2e -- queues --docs`, as text for the README and the benchmarks page. Pure. */
 import { table } from '../../docs/table.js';
 import { whole } from './report.js';
 
@@ -21,9 +21,8 @@ export function experimentSummary({ runs }: SavedExperiment): string {
     runs.find(({ system, fault }) => system === name && fault === 'kill');
   const [quorate, redis] = [killed('quorate'), killed('redis')];
   if (quorate === undefined || redis === undefined) throw new Error('the experiment lacks a run with kills');
-  return `**[Failovers](docs/guides/queues.md#failover-experiment).** BullMQ added ${whole(quorate.acknowledged)} jobs while servers were killed ${quorate.faults} times. Redis with Sentinel and \`appendfsync always\`
-lost **${whole(redis.lost)}** acknowledged jobs and repeated **${whole(redis.repeated)}**. Quorate with its proxy lost **${whole(quorate.lost)}** and repeated **${whole(quorate.repeated)}**.
-`;
+  return `Of ${whole(quorate.acknowledged)} BullMQ jobs during ${quorate.faults} server kills, Quorate with
+its proxy lost ${whole(quorate.lost)} and repeated ${whole(quorate.repeated)}. Redis with Sentinel and fsync lost ${whole(redis.lost)} and repeated ${whole(redis.repeated)}.`;
 }
 
 export function experimentTable({ conditions, runs }: SavedExperiment): string {
@@ -34,5 +33,5 @@ export function experimentTable({ conditions, runs }: SavedExperiment): string {
     `**${whole(lost)}**`,
     whole(repeated),
   ]);
-  return `${table(['Fault', 'System', 'Acknowledged', 'Lost', 'Ran more than once'], lines)}\nMeasured ${conditions}.\n`;
+  return `${table(['Fault', 'System', 'Acknowledged', 'Lost', 'Ran more than once'], lines)}\n\`npm run e2e -- queues --docs\`: ${conditions}.\n`;
 }

@@ -111,7 +111,7 @@ export function perOperationUs(cpuSeconds: number, sample: Sample): number {
 }
 
 /** Returns a header row, followed by one row per verdict. */
-export function verdictCells(verdicts: readonly Verdict[]): string[][] {
+function verdictCells(verdicts: readonly Verdict[]): string[][] {
   const lines = verdicts.map(({ what, measured, better, limit, goal, state }) => [
     what,
     measured === undefined ? '-' : decimals(measured),

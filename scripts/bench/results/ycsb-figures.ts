@@ -67,19 +67,11 @@ export function ycsbFiguresOf(results: Results): Figures {
   return figures;
 }
 
-/** The rates on the local disk, with one column for each setup. */
+/** For the README. */
 export function ycsbSummary(figures: Figures): string {
-  const lines = WORKLOADS.map((workload) => [
-    WORKLOAD_LABELS[workload],
-    ...YCSB_SETUP_NAMES.map((setup) => {
-      const rate = figures[ycsbRowId(setup, workload, 'fast')];
-      return rate === undefined ? '' : decimals(rate);
-    }),
-  ]);
-  return table(
-    ['Operations per second', ...YCSB_SETUP_NAMES.map((setup) => YCSB_SETUPS[setup].label)],
-    lines,
-  );
+  const rate = (setup: YcsbSetup): string => decimals(figures[ycsbRowId(setup, 'ycsb-b', 'fast')] ?? NaN);
+  return `With 5% writes, three nodes serve ${rate('sdk')} operations per second through
+the SDK. Three etcd members serve ${rate('etcd')}, one Redis with fsync ${rate('redis')}, and Memcached ${rate('memcached')}.`;
 }
 
 /** One table for each disk. */

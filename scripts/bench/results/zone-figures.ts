@@ -20,9 +20,8 @@ export function zoneFigures(rounds: readonly Figures[]): Figures {
 /** For the README. */
 export function zonesSummary(figures: Figures): string {
   const readMs = (mode: Mode): string => (figures[`${mode}.read.follower.far-ms`] ?? NaN).toFixed(2);
-  return `**[Local reads](docs/guides/zones.md).** With round trips of ${ROUND_TRIP_MS} ms between zones, a follower returns the latest value in **${readMs('lease')} ms** with
-\`--reads lease\`, and in ${readMs('quorum')} ms by default. Leases assume that clocks run at similar rates, and writes still cross zones.
-`;
+  return `With round trips of ${ROUND_TRIP_MS} ms between zones, a follower returns the latest
+value in ${readMs('lease')} ms with \`--reads lease\`, and in ${readMs('quorum')} ms by default. Leases assume that clocks run at similar rates.`;
 }
 
 export function zonesTable(figures: Figures): string {
@@ -38,8 +37,10 @@ export function zonesTable(figures: Figures): string {
     ),
   );
   const latencies = ['Median ms, no delay', `Median ms, round trips of ${ROUND_TRIP_MS} ms`];
-  return table(
-    ['Request', '`reads`', "Client's node", 'Round trips', 'Bytes between zones', ...latencies],
-    lines,
-  );
+  const head = ['Request', '`reads`', "Client's node", 'Round trips', 'Bytes between zones', ...latencies];
+  const ratio = (name: string): string => (figures[`lease.lone-${name}`] ?? NaN).toFixed(2);
+  return `${table(head, lines)}
+With leases, no delay and 128-byte values, a read at a follower takes ${ratio('read/redis')} times as long as in Redis, and a write takes
+${ratio('write/quorum')} times as long as without leases.
+`;
 }

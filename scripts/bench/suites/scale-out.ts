@@ -3,9 +3,10 @@ import { parseArgs } from 'node:util';
 
 import { numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { readConditions } from '../processes/machine.js';
+import { saveScaleOut } from '../results/docs-table.js';
 import { inSimulator, onProcesses } from '../scale-out/clusters.js';
 import { GROWTH_MAX, scaleOutProblems, SHARE_MAX, type Measurement } from '../scale-out/counts.js';
-import { cellsOf, COUNT_TITLES, MODES, saveMeasurement } from '../scale-out/page.js';
+import { cellsOf, COUNT_TITLES, MODES } from '../scale-out/figures.js';
 import { WORKLOAD_NAMES } from '../scale-out/workloads.js';
 
 const DEFAULTS = {
@@ -25,7 +26,7 @@ the same load, from ${CALLERS} callers. In parentheses is the busiest node's cou
   --workloads NAMES  separated by commas (default: all)
   --commands N       measured commands per node (default: ${DEFAULTS.simulator.commands} simulated, and ${DEFAULTS.processes.commands} real)
   --shards N         shards per node (default ${SHARDS_PER_NODE})
-  --docs             update docs/internals/scale-out.md; whatever isn't measured keeps its last result
+  --docs             update docs/reference/benchmarks.md; whatever isn't measured keeps its last result
 
 Workloads: ${WORKLOAD_NAMES.join(', ')}
 
@@ -50,21 +51,21 @@ export async function run(context: BenchContext, args: string[]): Promise<number
     throw new UsageError(
       `--shards: the page is about ${SHARDS_PER_NODE} shards per node, so leave out --docs`,
     );
-  const { date, commit, cores, loadBefore } = readConditions(context.scratch, context.root);
+  const { date, commit, cores, cpu, loadBefore } = readConditions(context.scratch, context.root);
   const simulated: Measurement[] = [];
   for (const mode of namesIn('only', values.only, MODES)) {
     const defaults = DEFAULTS[mode];
     const sizes = (values.nodes ?? defaults.nodes).split(',').map((n) => numberOption('nodes', n, 3, 500));
     const commands = numberOption('commands', values.commands ?? defaults.commands, 1, 1e7);
     const machine =
-      mode === 'processes' ? `, ${cores} cores, load average before ${loadBefore.toFixed(1)}` : '';
+      mode === 'processes' ? `, ${cores} cores (${cpu}), load average before ${loadBefore.toFixed(1)}` : '';
     const conditions = `${date.slice(0, 10)}, commit ${commit}, ${commands} commands per node${machine}`;
     print(`\n${mode}: ${conditions}\n${line('Workload', 'Nodes', COUNT_TITLES)}`);
     const plan = { sizes, shardsPerNode, load: { workloads, callers: CALLERS, commands } };
     for await (const measurement of defaults.measure(context, plan)) {
       print(line(measurement.workload, String(measurement.nodes), cellsOf(measurement)));
       if (mode === 'simulator') simulated.push(measurement);
-      if (values.docs) saveMeasurement(context.root, mode, measurement, conditions);
+      if (values.docs) saveScaleOut(context.root, mode, { ...measurement, conditions }, WORKLOAD_NAMES);
     }
   }
   const problems = scaleOutProblems(simulated);

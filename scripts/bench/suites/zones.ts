@@ -35,7 +35,7 @@ the mean read at a follower with Redis, and the median write at the leader in bo
 the modes alternate.
 
   --rounds N   number of rounds for the targets, after one that warms up (default 7)
-  --docs       save the results and update docs/guides/zones.md; requires the default rounds
+  --docs       save the results and update docs/reference/benchmarks.md; requires the default rounds
 
 Exit codes: 0 success, even if a target is missed; 1 the run failed; 2 usage error.`;
 

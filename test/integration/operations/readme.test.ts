@@ -1,6 +1,6 @@
 /**
- * Follows README.md from top to bottom as a reader would, and then runs the examples in docs/guides/sdk.md. The reader has a
- * clone, except during `npm run release`, when the reader has installed the archive in an empty project.
+ * Follows README.md and the tutorial from top to bottom as a reader would, and then runs the examples in docs/guides/sdk.md.
+ * The reader has a clone, except during `npm run release`, when the reader has installed the archive in an empty project.
  */
 import { spawn, spawnSync } from 'node:child_process';
 import {
@@ -22,7 +22,7 @@ import { runInProcess } from '../../support/processes/run-in-process.js';
 
 const NODES = 3;
 const AS_CACHE = ['--rule', 'rows:*,evict=lfu'];
-/** The first port of each kind that README.md names, and the flag that moves it. */
+/** The first port of each kind that the tutorial names, and the flag that moves it. */
 const BASES = {
   '--base-grpc': 7600,
   '--base-peer': 7650,
@@ -34,7 +34,7 @@ const BASES = {
 const BLOCK_END = 'end of block';
 
 const sandbox = new Sandbox();
-/** Maps the ports in README.md to the ports that this test uses. */
+/** Maps the ports in the pages to the ports that this test uses. */
 const ports = new Map<string, string>();
 /** Each job leads its own process group, as it would in a terminal. */
 const jobs: Running[] = [];
@@ -132,13 +132,19 @@ function isRestartedNodeReady(): Promise<boolean> {
   );
 }
 
-it('README.md works from top to bottom, and the cluster starts again after Ctrl-C', async (context) => {
-  const [first, ...blocks] = [...readFileSync('README.md', 'utf8').matchAll(/^```(sh|js)\n([^]*?)^```$/gm)];
+function blocksOf(page: string): RegExpExecArray[] {
+  return [...readFileSync(page, 'utf8').matchAll(/^```(sh|js)\n([^]*?)^```$/gm)];
+}
+
+it('README.md and the tutorial work from top to bottom, and the cluster starts again after Ctrl-C', async (context) => {
+  const [start, test, ...examples] = blocksOf('README.md');
+  const [startAgain, ...steps] = blocksOf('docs/get-started/tutorial.md');
   // Only double quotes mean the same in sh, PowerShell and cmd.
   const words = AS_CACHE.map((word) => (word.startsWith('--') ? word : `"${word}"`));
-  expect(first?.[2]).toBe(`npm start -- ${words.join(' ')}\n`);
-  // The last block is skipped, because it is the command that runs this test.
-  expect(blocks.pop()?.[2]).toBe('npm test\n');
+  for (const block of [start, startAgain]) expect(block?.[2]).toBe(`npm start -- ${words.join(' ')}\n`);
+  // This block is skipped, because it is the command that runs this test.
+  expect(test?.[2]).toBe('npm test\n');
+  const blocks = [...examples, ...steps];
   expect(blocks.filter(([, language]) => language === 'js')).toHaveLength(3);
   const cluster = await startDevCluster();
   const shell = startJob('bash', '-e', '-O', 'expand_aliases');

@@ -11,10 +11,12 @@ import {
   MEASURED_PAGES,
   saveExperiment,
   saveFigures,
+  saveScaleOut,
   saveSizing,
 } from '../../../scripts/bench/results/docs-table.js';
 import { DEFAULT_OPTIONS, parseOptions } from '../../../scripts/bench/options.js';
 import { EMPTY_SAMPLE, Results } from '../../../scripts/bench/results/samples.js';
+import { WORKLOAD_NAMES } from '../../../scripts/bench/scale-out/workloads.js';
 import { isComplete } from '../../../scripts/bench/suites/compare.js';
 
 function copyOfPages(): string {
@@ -41,7 +43,7 @@ it('accepts a run only if every row has a result in most rounds', () => {
   expect(isComplete(docsRows(), results, DEFAULT_OPTIONS)).toBe(true);
 });
 
-it('writes the queue experiment to the README and the guide', () => {
+it('writes the queue experiment to the README and the benchmarks page', () => {
   const root = copyOfPages();
   const run = { fault: 'kill', faults: 7, acknowledged: 5000, repeated: 3 };
   saveExperiment(root, [
@@ -50,9 +52,11 @@ it('writes the queue experiment to the README and the guide', () => {
   ]);
   const read = (page: string): string => readFileSync(path.join(root, page), 'utf8');
   expect(read('README.md')).toContain(
-    'lost **1,234** acknowledged jobs and repeated **3**. Quorate with its proxy lost **1** and repeated **2**',
+    'its proxy lost 1 and repeated 2. Redis with Sentinel and fsync lost 1,234 and repeated 3.',
   );
-  expect(read('docs/guides/queues.md')).toContain('| `kill -9`, 7 times | Redis | 5,000 | **1,234** | 3 |');
+  expect(read('docs/reference/benchmarks.md')).toContain(
+    '| `kill -9`, 7 times | Redis | 5,000 | **1,234** | 3 |',
+  );
 });
 
 it('writes a new measurement of local reads to the README', () => {
@@ -63,8 +67,20 @@ it('writes a new measurement of local reads to the README', () => {
     'quorum.read.follower.far-ms': 30,
   });
   expect(readFileSync(path.join(root, 'README.md'), 'utf8')).toMatch(
-    /\*\*0\.50 ms\*\* with\s`--reads lease`, and in 30\.00 ms/,
+    /0\.50 ms with\s+`--reads lease`, and in 30\.00 ms/,
   );
+});
+
+it('replaces one scale-out measurement, in the table and in the chart', () => {
+  const root = copyOfPages();
+  const counts = { messages: 77.7, bytes: 5000, writes: 1, entries: 1, fsyncs: 2 };
+  const busiest = { ...counts, bytes: 1.5 };
+  const measured = { workload: 'queues', nodes: 48, total: counts, busiest, conditions: 'today' };
+  saveScaleOut(root, 'simulator', measured, WORKLOAD_NAMES);
+  const page = readFileSync(path.join(root, 'docs/reference/benchmarks.md'), 'utf8');
+  expect(page).toMatch(/^\| `queues` \| [\d.]+ \| [\d.]+ \| 77\.7 \| 5,000 \(1\.5\) \| 2\.00 \|$/m);
+  expect(page).toContain('`npm run bench -- scale-out --only simulator`: today.');
+  expect(readFileSync(path.join(root, 'docs/benchmarks/scale-out.svg'), 'utf8')).toContain('>77.7<');
 });
 
 it('keeps the figures of other commands when one is measured again', () => {
@@ -77,9 +93,8 @@ it('keeps the figures of other commands when one is measured again', () => {
   saveFigures(root, 'targets', conditions, { 'node.writes.64x1': 12_000, 'node.writes.64x1/floor': 0.5 });
   const page = readFileSync(path.join(root, 'docs/reference/benchmarks.md'), 'utf8');
   expect(page).toContain('| writes, 64 clients | 12,000 | 0.50 | - |');
-  expect(readFileSync(path.join(root, 'docs/internals/benchmarks.md'), 'utf8')).toContain(
-    '| 3.60 | at most 3.5 | 2 | missed |',
-  );
+  expect(page).toContain('| fill: bytes written per byte of log | at most 3.5 |');
+  expect(page).not.toContain('rate / floor');
   expect(page).toContain('`npm run bench -- fill`: 2030-01-02, commit abc');
   saveSizing(root, 'expiry', 2, conditions, { keys: 1000, writing: 3, expiring: 1 });
   expect(readFileSync(path.join(root, 'docs/reference/benchmarks.md'), 'utf8')).toBe(page);

@@ -1,4 +1,4 @@
-/** `npm run e2e -- queues`: runs a job queue library on Quorate and on Redis while servers fail, and counts the lost jobs (docs/guides/queues.md). */
+/** `npm run e2e -- queues`: runs a job queue library on Quorate and on Redis while servers fail, and counts the lost jobs. */
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
@@ -20,7 +20,7 @@ const HELP = `npm run e2e -- queues [options]
   --jobs N        jobs in each run (default: 100000)
   --faults N      faults in each run (default: 20)
   --json          print one JSON object for each run
-  --docs          do the runs of docs/guides/queues.md, and update that page and the README
+  --docs          do the runs of docs/reference/benchmarks.md, and update that page and the README
   --help
 There is one run for each combination. The exit code is 1 if Quorate lost a job.`;
 

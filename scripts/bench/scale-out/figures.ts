@@ -1,22 +1,14 @@
-/** Saves the scale-out measurements in docs/benchmarks, and generates the tables and the chart of their page from them. */
-import { readFileSync, writeFileSync } from 'node:fs';
-import path from 'node:path';
-
+/** Formats the scale-out measurements for the terminal, and as a table and a chart for the benchmarks page. Pure. */
 import { table } from '../../docs/table.js';
-import { withBlocks } from '../results/docs-table.js';
 import { text } from '../results/svg.js';
-import { COUNTS, scaleOutProblems, type Measurement } from './counts.js';
-import { WORKLOAD_NAMES, type WorkloadName } from './workloads.js';
+import { COUNTS, scaleOutProblems, type Count, type Measurement } from './counts.js';
+import type { WorkloadName } from './workloads.js';
 
 export const MODES = ['simulator', 'processes'] as const;
 export type Mode = (typeof MODES)[number];
 
 /** `conditions` says when and how it was measured. */
-type Saved = Record<Mode, readonly (Measurement & { readonly conditions: string })[]>;
-
-const FIGURES_FILE = 'docs/benchmarks/scale-out.json';
-const CHART_FILE = 'docs/benchmarks/scale-out.svg';
-const PAGE = 'docs/internals/scale-out.md';
+export type SavedScaleOut = Record<Mode, readonly (Measurement & { readonly conditions: string })[]>;
 
 export const COUNT_TITLES = ['Messages', 'Bytes', 'Socket writes', 'Log entries', 'Fsyncs'];
 
@@ -25,45 +17,44 @@ function figure(value: number): string {
   return value === 0 ? '0' : value.toFixed(value < 10 ? 2 : 1);
 }
 
-/** Each count is followed by the busiest node's multiple of its share. */
-export function cellsOf({ total, busiest }: Measurement): string[] {
-  return COUNTS.map((count) =>
-    total[count] < 0.005 ? '0' : `${figure(total[count])} (${busiest[count].toFixed(1)})`,
-  );
+/** The count, followed by the busiest node's multiple of its share. */
+function cellOf({ total, busiest }: Measurement, count: Count): string {
+  return total[count] < 0.005 ? '0' : `${figure(total[count])} (${busiest[count].toFixed(1)})`;
 }
 
-function load(root: string): Saved {
-  return JSON.parse(readFileSync(path.join(root, FIGURES_FILE), 'utf8')) as Saved;
+export function cellsOf(measurement: Measurement): string[] {
+  return COUNTS.map((count) => cellOf(measurement, count));
 }
 
-/** Replaces the saved measurement of the same workload and size. */
-export function saveMeasurement(root: string, mode: Mode, measured: Measurement, conditions: string): void {
-  const saved = load(root);
-  const rank = ({ workload }: Measurement): number => WORKLOAD_NAMES.indexOf(workload as WorkloadName);
-  const order = (a: Measurement, b: Measurement): number => rank(a) - rank(b) || a.nodes - b.nodes;
-  const others = saved[mode].filter((each) => order(each, measured) !== 0);
-  saved[mode] = [...others, { ...measured, conditions }].sort(order);
-  writeFileSync(path.join(root, FIGURES_FILE), `${JSON.stringify(saved, null, 2)}\n`);
-  writeFileSync(path.join(root, CHART_FILE), scaleOutChart(root));
-  writeFileSync(path.join(root, PAGE), scaleOutPage(root));
-}
-
-/** Returns the current page with regenerated tables. */
-export function scaleOutPage(root: string): string {
-  const saved = load(root);
-  const blocks = MODES.map((mode) => {
-    const rows = saved[mode].map((each, i, all) => [
-      each.workload === all[i - 1]?.workload ? '' : `\`${each.workload}\``,
-      String(each.nodes),
-      ...cellsOf(each),
-    ]);
-    const sources = [...new Set(saved[mode].map(({ conditions }) => `- ${conditions}.\n`))].join('');
-    const problems = mode === 'simulator' ? scaleOutProblems(saved[mode]) : [];
-    const missed = problems.map((problem) => `- **Missed:** ${problem}.\n`).join('');
-    const block = `${table(['Workload', 'Nodes', ...COUNT_TITLES], rows)}\n${sources}${missed}`;
-    return [`npm run bench -- scale-out --only ${mode} --docs`, block] as const;
+/** The simulated messages for each size, and the largest cluster's bytes and fsyncs. Real processes are only in the chart. */
+export function scaleOutTable(saved: SavedScaleOut): string {
+  const sizes = [...new Set(saved.simulator.map(({ nodes }) => nodes))].sort((a, b) => a - b);
+  const largest = Math.max(...sizes);
+  const rows = [...Map.groupBy(saved.simulator, ({ workload }) => workload)].map(([workload, measured]) => {
+    const cell = (nodes: number, format: (measurement: Measurement) => string): string => {
+      const found = measured.find((each) => each.nodes === nodes);
+      return found === undefined ? '-' : format(found);
+    };
+    return [
+      `\`${workload}\``,
+      ...sizes.map((nodes) => cell(nodes, ({ total }) => figure(total.messages))),
+      cell(largest, (each) => cellOf(each, 'bytes')),
+      cell(largest, ({ total }) => figure(total.fsyncs)),
+    ];
   });
-  return withBlocks(root, PAGE, Object.fromEntries(blocks));
+  const head = [
+    'Simulated workload',
+    ...sizes.map((nodes) => `Messages, ${nodes} nodes`),
+    `Bytes, ${largest} nodes`,
+    `Fsyncs, ${largest} nodes`,
+  ];
+  const sources = MODES.flatMap((mode) =>
+    [...new Set(saved[mode].map(({ conditions }) => conditions))].map(
+      (conditions) => `- \`npm run bench -- scale-out --only ${mode}\`: ${conditions}.\n`,
+    ),
+  );
+  const missed = scaleOutProblems(saved.simulator).map((problem) => `- **Missed:** ${problem}.\n`);
+  return `${table(head, rows)}\n${sources.join('')}${missed.join('')}`;
 }
 
 const PANELS: readonly (readonly [title: string, ...workloads: WorkloadName[]])[] = [
@@ -83,8 +74,7 @@ const PANEL = { width: 236, height: 250, plotWidth: 180, plotHeight: 140 };
 const TOP = 60;
 
 /** One panel for each kind of client, with a logarithmic axis for the nodes. */
-export function scaleOutChart(root: string): string {
-  const saved = load(root);
+export function scaleOutChart(saved: SavedScaleOut): string {
   const [width, height] = [COLUMNS * PANEL.width, TOP + Math.ceil(PANELS.length / COLUMNS) * PANEL.height];
   const title = 'Messages between nodes per command, by the number of nodes';
   return [
@@ -106,7 +96,7 @@ export function scaleOutChart(root: string): string {
 }
 
 function drawPanel(
-  saved: Saved,
+  saved: SavedScaleOut,
   [title, ...workloads]: (typeof PANELS)[number],
   left: number,
   top: number,
