@@ -14,7 +14,7 @@ import {
   untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
-import { linksOf } from '../../../scripts/docs/pages.js';
+import { linksOf, listPages } from '../../../scripts/docs/pages.js';
 
 let packed: string[] | undefined;
 
@@ -27,11 +27,29 @@ function packedFiles(): string[] {
   return files.map((file) => file.path);
 }
 
-it.each(['README.md', 'SECURITY.md', 'docs/reference/grpc.md'])('%s links only to packed files', (page) => {
+const SELF_CONTAINED = ['README.md', 'SECURITY.md', 'CHANGELOG.md', 'docs/reference/grpc.md'];
+
+it.each(SELF_CONTAINED)('%s links only to packed files', (page) => {
   const files = (packed ??= packedFiles());
   const linked = linksOf(page, readFileSync(page, 'utf8')).map(({ file }) => file);
   expect(linked).not.toEqual([]);
   expect([page, ...linked].filter((file) => !files.includes(file))).toEqual([]);
+});
+
+it('of the docs, only the index and the user pages are packed, and these link to no other page', () => {
+  const files = (packed ??= packedFiles());
+  const userPages = listPages('.').filter((page) =>
+    /^docs\/(get-started|guides|operations|reference)\//.test(page),
+  );
+  const docs = files.filter((file) => /^docs\/.*\.md$/.test(file));
+  expect(docs.toSorted()).toEqual(['docs/README.md', ...userPages]);
+  // The index says that its sections on the design and the internals are only in the repository.
+  const missing = userPages.flatMap((page) =>
+    linksOf(page, readFileSync(page, 'utf8'))
+      .filter(({ file }) => /^(docs\/.*|[^/]*)\.md$/.test(file) && !files.includes(file))
+      .map(({ file }) => `${page} links to ${file}`),
+  );
+  expect(missing).toEqual([]);
 });
 
 it('a server runs from the packed files, with only its declared dependencies', async () => {
