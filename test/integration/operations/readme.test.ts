@@ -1,5 +1,5 @@
 /**
- * Follows README.md and the tutorial from top to bottom as a reader would, and then runs the examples in docs/guides/sdk.md.
+ * Follows README.md and the tutorial from top to bottom as a reader would, and then runs the examples in the SDK's guides.
  * The reader has a clone, except during `npm run release`, when the reader has installed the archive in an empty project.
  */
 import { spawn, spawnSync } from 'node:child_process';
@@ -169,10 +169,11 @@ it('README.md and the tutorial work from top to bottom, and the cluster starts a
   if (!hasRedisCli) context.skip('the other blocks passed, but one needs redis-cli');
 });
 
-describe('the recipes of docs/guides/sdk.md', () => {
-  const recipes = [
-    ...readFileSync('docs/guides/sdk.md', 'utf8').matchAll(/^#+ (.+)\n(?:(?!#).*\n)*?```js\n([^]*?)^```$/gm),
-  ].map(([, title = '', program = '']) => [title, program] as const);
+describe("the recipes of the SDK's guides", () => {
+  const recipes = ['sdk', 'read-through', 'locks']
+    .map((guide) => readFileSync(`docs/guides/${guide}.md`, 'utf8'))
+    .flatMap((page) => [...page.matchAll(/^#+ (.+)\n(?:(?!#).*\n)*?```js\n([^]*?)^```$/gm)])
+    .map(([, title = '', program = '']) => [title, program] as const);
 
   it('are all found', () => expect(recipes).toHaveLength(11));
 
