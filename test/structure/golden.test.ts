@@ -12,7 +12,13 @@ const PAGES = ['docs/internals/formats.md', 'docs/internals/formats-wire.md'].ma
 const GOLDEN = new URL('test/golden/', root);
 
 /** Headings that don't describe a byte layout. */
-const PROSE = new Set(['Recovery outcomes', 'Golden samples']);
+const PROSE = new Set([
+  'Changing a format',
+  'Raising the cluster version',
+  'Released and unreleased data',
+  'Recovery outcomes',
+  'Golden samples',
+]);
 
 const headings = PAGES.join('\n').match(/^##+ .*$/gm) ?? [];
 const formats = headings.map((line) => line.replace(/^#+ /, '')).filter((heading) => !PROSE.has(heading));
