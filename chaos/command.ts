@@ -1,6 +1,6 @@
 /**
  * The harness's entry point for `quorate chaos`. The build bundles this module and its imports into
- * dist/chaos/harness.js, which no other command loads (docs/decisions/0068-chaos-in-the-package.md).
+ * dist/chaos/harness.js, which no other command loads (docs/internals/testing.md#the-chaos-harness).
  */
 import type { ChaosFlags, ChaosOutcome, ChaosRequest } from '../src/cli/runtime/cli-deps.js';
 import type { ConnectOptions } from '../src/roots/sdk.js';

@@ -1,7 +1,7 @@
 /**
  * Computes how far from its deadline a key may expire, given the clock and network faults during its lifetime. All
  * nodes share the machine's real clock, and at most one node's clock is wrong at a time. Most clocks are therefore
- * correct, and rule T4 in docs/internals/spec.md applies:
+ * correct, and rule T4 in docs/design/guarantees.md applies:
  *
  * - A wrong clock lets a key expire at most 500 ms early.
  * - While the other nodes' messages reach a leader late, its shards' time runs at 90% speed. When the time catches up,

@@ -115,7 +115,7 @@ export class Nemesis {
   private readonly faulty = new Set<number>();
   private readonly inFlight = new Set<Promise<void>>();
   /**
-   * The position of the only node whose disk loses data that it reported as durable. docs/internals/spec.md guarantees
+   * The position of the only node whose disk loses data that it reported as durable. docs/design/guarantees.md guarantees
    * that the cluster survives such losses on a minority of the nodes.
    */
   private readonly weak: number;

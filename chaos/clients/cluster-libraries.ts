@@ -1,7 +1,7 @@
 /**
  * The Redis Cluster clients of ioredis and node-redis, with their default retries, and what each call may have done.
  * The libraries are development dependencies, so they are loaded on demand and aren't bundled
- * (docs/decisions/0068-chaos-in-the-package.md).
+ * (docs/internals/testing.md#the-chaos-harness).
  */
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { setTimeout as sleep } from 'node:timers/promises';

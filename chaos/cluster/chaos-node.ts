@@ -1,6 +1,6 @@
 /**
  * A server process in a chaos run: the released program, with fault injection for its disk and clock
- * (docs/decisions/0020-fault-injection.md). The harness identifies a node by its position (`place`), counting from 1.
+ * (docs/internals/testing.md#how-faults-are-injected). The harness identifies a node by its position (`place`), counting from 1.
  * The position is fixed, but the node's id changes if it has to start over with an empty directory.
  */
 import { randomBytes } from 'node:crypto';

@@ -1,5 +1,5 @@
 /**
- * Records which parts of a node's files would survive a power cut (docs/decisions/0020-fault-injection.md).
+ * Records which parts of a node's files would survive a power cut (docs/internals/testing.md#how-faults-are-injected).
  * The node's process stores these notes next to its data directory (chaos/preload/faulty-disk.ts), and the harness
  * applies them after kill -9.
  *

@@ -1,5 +1,5 @@
 /**
- * Injects disk faults into a server (docs/decisions/0020-fault-injection.md). It makes the disk slow or full
+ * Injects disk faults into a server (docs/internals/testing.md#how-faults-are-injected). It makes the disk slow or full
  * as the harness requests, and records what would survive a power cut. It intercepts `node:fs` calls for files in the
  * data directory, and classic-level's batches. The faults are looked up on every write, because they change while the
  * server runs.
@@ -147,7 +147,7 @@ export class FaultyDisk {
 
   /**
    * Records the size of a LevelDB database's newest log after a batch. A database has one batch in flight at a time (S1
-   * in docs/internals/spec.md), and appends it to that log.
+   * in docs/design/guarantees.md), and appends it to that log.
    */
   private noteBatch(store: string, isSynced: boolean): void {
     const log = logsOfStore(store).at(-1);

@@ -1,6 +1,6 @@
 /**
  * The module that the harness preloads into each server (`node --import`). It intercepts the process's disk and wall
- * clock and injects the faults that the harness requests (docs/decisions/0020-fault-injection.md). The
+ * clock and injects the faults that the harness requests (docs/internals/testing.md#how-faults-are-injected). The
  * server's own code isn't aware of it.
  */
 import fs from 'node:fs';

@@ -1,6 +1,6 @@
 /**
  * Checks that automatic balancing comes to rest under a steady load, and leaves the cluster balanced (chaos/balancing.ts).
- * The rules are those of docs/internals/detailed-rules.md#automatic-balancing, and share no code with the balancer. They
+ * The rules are those of docs/design/moving-keys.md#balancing, and share no code with the balancer. They
  * hold only for a steady load and stable leaders. A machine that is too slow for that fails speed, and safety isn't judged.
  */
 import type { CpuRecord } from '../processes/cpu-meter.js';

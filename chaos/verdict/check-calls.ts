@@ -11,7 +11,7 @@ import { speedCheck } from './verdict.js';
 
 type Fault = Span & { readonly kind: string };
 
-/** The errors that a kind of fault may cause. A wrong clock may cause none (docs/decisions/0012-sessions.md#expiry). */
+/** The errors that a kind of fault may cause. A wrong clock may cause none (docs/design/sessions.md#expiry). */
 const EXCUSED_ERRORS: Readonly<Record<string, RegExp>> = {
   'disk-full': /^(MISCONF|EXECABORT|TRYAGAIN) /,
 };

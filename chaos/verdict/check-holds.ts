@@ -1,5 +1,5 @@
 /**
- * Checks the SDK's locks, semaphores and elections against docs/guides/sdk.md#locks. All holders run in one process
+ * Checks the SDK's locks, semaphores and elections against docs/guides/locks.md#locks. All holders run in one process
  * (chaos/clients/coordination.ts), so their times come from one clock and can be compared.
  */
 import type { ExpiryTolerance } from '../expiry-bounds.js';

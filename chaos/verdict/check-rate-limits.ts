@@ -1,5 +1,5 @@
 /**
- * Checks the SDK's rate limits against docs/guides/sdk.md#rate-limiting. A reply doesn't name its window. But each window
+ * Checks the SDK's rate limits against docs/guides/locks.md#rate-limiting. A reply doesn't name its window. But each window
  * admits at most one request with each value of `remaining`, so two such requests must be from different windows.
  */
 import type { RateLimitResult } from '../../src/client/index.js';

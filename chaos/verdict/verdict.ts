@@ -1,6 +1,6 @@
 /**
  * A run has two verdicts. *Safety* must pass on any machine. *Speed* covers the checks that depend on how fast the machine
- * is, and a starved machine reports it as not measurable (docs/decisions/0174-safety-and-speed.md).
+ * is, and a starved machine reports it as not measurable (docs/internals/testing.md#the-verdict).
  */
 import { coresLeft, type CpuRecord } from '../processes/cpu-meter.js';
 import type { Span } from '../report/outages.js';

@@ -170,7 +170,7 @@ export class ListAppendWorkload implements Workload {
     const requests = pipeline.map((planned) => this.requestOf(planned));
     const outcomes = yield requests;
     const first = this.history.length;
-    // A connection's commands keep their order if they have a key in common (RR1 in docs/internals/spec.md).
+    // A connection's commands keep their order if they have a key in common (RR1 in docs/design/guarantees.md).
     const orderedKeys = pipeline.map(({ steps }, i) =>
       isSdkRequest(requests[i] as Request) ? [] : keysOf(steps),
     );

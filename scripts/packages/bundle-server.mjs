@@ -9,7 +9,7 @@ import { EXTERNAL_PACKAGES, REQUIRE, root } from './bundling.mjs';
 /**
  * Bundles the server into one CommonJS module, and returns its source files. V8 treats the functions, classes and
  * constants of such a module as compile-time constants, which it doesn't do for an ES module or an esbuild bundle
- * (docs/decisions/0101-fewer-rounds.md).
+ * (docs/design/requests.md#short-paths).
  *
  * For a similar reason, tsconfig.json turns `useDefineForClassFields` off. A field that is first defined as `undefined` is
  * neither constant nor of one type, so V8 would check it on every access.

@@ -1,7 +1,7 @@
 /**
  * Generates TypeScript from .proto files: a type, a decoder and an encoder for each message, and a table for each service.
  * protobufjs parses the files. The output calls only the wire reader and writer in src/foundation/base/protobuf, which
- * enforce the limits on untrusted input. proto/README.md lists the tags, and docs/decisions/0093-generated-protobuf.md
+ * enforce the limits on untrusted input. proto/README.md lists the tags, and docs/design/clients.md#generated-protobuf
  * gives the reasons.
  */
 import assert from 'node:assert/strict';

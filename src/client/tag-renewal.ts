@@ -1,6 +1,6 @@
 /**
  * Gives copied values the generations that their tags have in a cluster that already has data
- * (docs/decisions/0056-restores.md#tagged-values). It isn't part of the SDK's public API.
+ * (docs/design/copies.md#tagged-values). It isn't part of the SDK's public API.
  */
 import { concatBytes, decodeUtf8, EMPTY_BYTES, encodeUtf8, MARKER_PREFIX } from '../foundation/base/index.js';
 import { MalformedMessage } from '../foundation/base/protobuf/index.js';

@@ -1,6 +1,6 @@
 /**
  * Removes the protected markers that have no TTL and whose values are gone, which nothing else would ever remove
- * (docs/decisions/0183-what-is-evictable.md#sweeping-markers). Nodes run it. It isn't part of the SDK's public API.
+ * (docs/design/memory.md#markers-of-tags). Nodes run it. It isn't part of the SDK's public API.
  *
  * A round reads the tags of all values, and then takes each marker without a value one step further:
  *

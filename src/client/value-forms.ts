@@ -1,6 +1,6 @@
 /**
  * Converts values to stored bytes and back, by default or in the form that `as` selects
- * (docs/decisions/0119-sdk-values.md).
+ * (docs/design/clients.md#values).
  */
 import { isBytes, LONE_SURROGATE, QuorateError } from '../foundation/base/index.js';
 import {

@@ -1,6 +1,6 @@
 /**
  * Reports whether the workload of a running Redis or Valkey fits Quorate. It changes nothing on the server, and the
- * report contains no values (docs/decisions/0151-assess-and-rdb-export.md).
+ * report contains no values (docs/design/copies.md#exports).
  */
 import { setMaxListeners } from 'node:events';
 

@@ -1,5 +1,5 @@
 /**
- * Creates, lists and verifies backups and archives (docs/decisions/0055-backups.md). A backup
+ * Creates, lists and verifies backups and archives (docs/design/copies.md). A backup
  * captures a *cut*, which is a consistent point across all shards. An *archive* is a backup that keeps adding cuts.
  */
 import { QuorateError } from '../foundation/base/errors/index.js';

@@ -1,7 +1,7 @@
 /**
  * Connects operations to their cluster. Every operation is a function `(admin, options, onProgress) -> result` that
  * takes an `AdminClient`. The client does its I/O through `AdminPorts`, which either the CLI or a node's HTTP API
- * implements (docs/decisions/0089-operations.md).
+ * implements (docs/design/copies.md).
  *
  * The result is the JSON that `--json` prints and the HTTP API returns, or only its `summary` if it has one. A failure is
  * a `QuorateError`, whose `next` hint is worded for the command line. This directory has no index, so that a command or a

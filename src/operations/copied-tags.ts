@@ -1,6 +1,6 @@
 /**
  * The markers of the SDK's tags in a backup or an export, and which of them the selected values need
- * (docs/decisions/0056-restores.md#tagged-values). A value can't be read without its markers.
+ * (docs/design/copies.md#tagged-values). A value can't be read without its markers.
  */
 import {
   decodeUtf8,

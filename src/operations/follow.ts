@@ -1,6 +1,6 @@
 /**
  * Keeps a cluster in sync as a read-only copy of Redis or of another cluster. Promoting the cluster (promote.ts) ends the
- * copying and makes it writable (docs/decisions/0058-import-and-follow.md). Here, "follower" means the process that copies, not
+ * copying and makes it writable (docs/design/copies.md#following-a-source). Here, "follower" means the process that copies, not
  * a Raft follower. It reports its progress to the cluster. After a failure, it resumes from the last position that is
  * known to be applied.
  */

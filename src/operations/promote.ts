@@ -1,4 +1,4 @@
-/** Ends the copy that follow.ts keeps, and makes the cluster writable (docs/decisions/0058-import-and-follow.md#promotion). */
+/** Ends the copy that follow.ts keeps, and makes the cluster writable (docs/design/copies.md#promotion). */
 import { QuorateError } from '../foundation/base/errors/index.js';
 import type { AdminClient } from './cluster.js';
 import { withBulk } from './copies/claim.js';

@@ -1,6 +1,6 @@
 /**
  * Exports one consistent moment of the cluster as an RDB file for Redis or Valkey. It takes a temporary backup, and
- * converts it one shard at a time (docs/decisions/0151-assess-and-rdb-export.md).
+ * converts it one shard at a time (docs/design/copies.md#exports).
  */
 import { closeSync, createReadStream, openSync, writeSync } from 'node:fs';
 import path from 'node:path';

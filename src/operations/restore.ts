@@ -1,6 +1,6 @@
 /**
  * Restores a backup. It runs the checks, records the restore in the cluster, writes the keys, and finally restores the
- * settings and users (docs/decisions/0056-restores.md).
+ * settings and users (docs/design/copies.md#restores).
  */
 import { QuorateError, type ErrorReason } from '../foundation/base/errors/index.js';
 import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../foundation/base/index.js';

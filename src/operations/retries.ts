@@ -1,4 +1,4 @@
-/** Decides which of an operation's failed calls are repeated, and when (docs/decisions/0188-reaching-a-node.md). */
+/** Decides which of an operation's failed calls are repeated, and when (docs/design/clients.md#reaching-a-node). */
 import { isTransient, QuorateError, RECONNECT_BACKOFF } from '../foundation/base/index.js';
 
 /** Whether a call that is safe to repeat may succeed later. After `NODE_REMOVED`, the next call goes to another node. */

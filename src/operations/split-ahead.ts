@@ -1,6 +1,6 @@
 /**
  * Splits a cluster's shards before a restore or an import fills them, while there are few keys to copy
- * (docs/decisions/0135-migration-slices.md#splitting-ahead). If that isn't possible, the data is loaded anyway.
+ * (docs/design/moving-keys.md#restores). If that isn't possible, the data is loaded anyway.
  *
  * The size comes from a backup's manifest, a pass over a file's or a prefix's keys, Redis' `used_memory_dataset`, or a
  * sample of another cluster's keys, which can miss a few very large ones.

@@ -1,6 +1,6 @@
 /**
  * The verdict on a cluster's health, which `quorate status`, `quorate doctor` and the console all show
- * (docs/decisions/0177-one-verdict.md).
+ * (docs/design/cluster.md#health).
  */
 import type { Outage } from './health.js';
 import { count } from './text.js';

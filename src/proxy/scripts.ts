@@ -1,6 +1,6 @@
 /**
  * The scripts that the proxy's applications use. Nodes keep scripts only in memory, and clients load theirs again only
- * after a broken connection. So the proxy does that for them whenever a link was lost (docs/decisions/0144-proxy.md).
+ * after a broken connection. So the proxy does that for them whenever a link was lost (docs/design/sessions.md#the-proxy).
  */
 import { DIGEST_LENGTH, SCRIPT_BYTES_MAX, ScriptCache } from '../server/api/index.js';
 import { assert, copyBytes, decodeLatin1, EMPTY_BYTES } from '../foundation/base/index.js';

@@ -1,5 +1,5 @@
 /**
- * The client side of a resumable connection (docs/internals/resumable-connections.md). It outlives its links to nodes.
+ * The client side of a resumable connection (docs/reference/resumable-connections.md). It outlives its links to nodes.
  *
  *   down --> greeting (health, login, HELLO) --> restoring (state, SESSION BEGIN) --> ready --link is lost--> down
  *

@@ -1,4 +1,4 @@
-/** The composition root of a multi-process server (docs/decisions/0053-processes.md). Each process runs server.ts. */
+/** The composition root of a multi-process server (docs/design/cluster.md#processes). Each process runs server.ts. */
 import { promisify } from 'node:util';
 
 import {

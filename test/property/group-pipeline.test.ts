@@ -51,7 +51,7 @@ class Connection {
     }
   }
 
-  /** Follows decision 0001: a read after a pending write goes through the log, and a write depends on earlier reads. */
+  /** Follows docs/design/requests.md#order: a read after a pending write goes through the log, and a write depends on earlier reads. */
   private hand(command: Uint8Array, token: number, isRead: boolean): void {
     const { replica } = this.t;
     const viaLog = isRead && this.pendingWrites > 0;

@@ -1,4 +1,4 @@
-/** Golden samples may be added, but those of a released version never change (docs/decisions/0123-frozen-formats.md). */
+/** Golden samples may be added, but those of a released version never change (docs/internals/formats.md#changing-a-format). */
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';

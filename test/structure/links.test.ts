@@ -49,7 +49,7 @@ describe('links', () => {
   });
 
   it('lead from the two index pages to every page in docs/', () => {
-    const indexes = ['docs/README.md', 'docs/decisions/README.md'];
+    const indexes = ['docs/README.md', 'docs/README.md#design'];
     const listed = indexes.flatMap((index) => [
       index,
       ...linksOf(index, read(index)).map(({ file }) => file),

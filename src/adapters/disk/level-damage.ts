@@ -1,6 +1,6 @@
 /**
  * Protects against the ways in which LevelDB mishandles damaged or unreadable files
- * (docs/decisions/0128-storage-errors.md).
+ * (docs/design/storage.md#disk-failures).
  *
  * LevelDB doesn't verify checksums when it reads a table, so a corrupt table can make it abort the process. Work on a
  * store that may be corrupt therefore runs in a child process. The child gets its own copy of the store, so if this

@@ -1,5 +1,5 @@
 /**
- * Classifies LevelDB's errors, which it provides mostly as text (docs/decisions/0128-storage-errors.md). `CORRUPT` makes
+ * Classifies LevelDB's errors, which it provides mostly as text (docs/design/storage.md#disk-failures). `CORRUPT` makes
  * callers discard data, so it is used only for errors that are known to mean damage. An unknown error counts as `EIO`.
  */
 import { existsSync } from 'node:fs';

@@ -48,7 +48,7 @@ const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
 /**
  * Given the size of the journal file, returns the log's other sizes and a function that opens its LevelDB stores
- * (docs/decisions/0098-raft-log.md).
+ * (docs/design/storage.md#the-log).
  *
  * A drain moves data from the journal into LevelDB. To save memory, LevelDB's write buffer is small. Under load, a
  * single drain fills the buffer, so the buffer never holds the data of two drains. A generation (one LevelDB database

@@ -1,7 +1,7 @@
 /**
  * LZ4 frames that are compatible with the `lz4` tool. Blocks are handled by lz4js, which works everywhere. If the
  * optional lz4-napi package is installed, it handles the blocks instead, and can compress checkpoints off the event loop
- * (docs/decisions/0008-snapshots-and-disks.md#decision-compression).
+ * (docs/design/storage.md#checkpoints).
  *
  * Frames are untrusted. Every length is checked against the available bytes, and memory is allocated based on the size
  * that the caller expects. Frame checksums are ignored, because callers have their own CRCs.

@@ -1,5 +1,5 @@
 /**
- * One lookup of a host name (docs/decisions/0175-name-resolution.md).
+ * One lookup of a host name (docs/design/cluster.md#host-names).
  *
  * `dns.lookup` blocks one of libuv's threads until DNS answers. Only two such calls run at a time, they can't be
  * canceled, and the process can't exit until they return. So the queries are sent from the event loop, and

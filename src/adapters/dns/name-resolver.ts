@@ -1,5 +1,5 @@
 /**
- * Resolves host names for every connection and listener (docs/decisions/0175-name-resolution.md).
+ * Resolves host names for every connection and listener (docs/design/cluster.md#host-names).
  *
  * Each new connection looks its name up again. If DNS is slow or fails, the connection uses the name's last known
  * addresses, and the lookup continues for the connections after it.

@@ -1,4 +1,4 @@
-/** Asks the name servers for the addresses of exactly one name (docs/decisions/0175-name-resolution.md). */
+/** Asks the name servers for the addresses of exactly one name (docs/design/cluster.md#host-names). */
 import dns from 'node:dns';
 import type { DnsProblemKind } from '../../foundation/ports/index.js';
 import type { ResolverOptions } from './rules.js';

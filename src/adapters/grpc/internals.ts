@@ -1,7 +1,7 @@
 /**
  * What the server needs from the internals of grpc-js and Node's `http2`. grpc-js has no options to limit how much a
  * client can make it buffer, so the server has to see each session and stream before the library does
- * (docs/decisions/0091-grpc-js-server.md). The library's version is pinned, and
+ * (docs/design/clients.md#grpc-js). The library's version is pinned, and
  * `test/unit/adapters/grpc/internals.test.ts` fails if an assumption made here no longer holds.
  */
 import type { Http2Server, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';

@@ -1,7 +1,7 @@
 /**
  * A grpc-js server for connections that a listener has accepted. Node.js handles HTTP/2, and grpc-js handles routing,
  * deadlines, responses, keepalive and graceful shutdown. This file adds the limits that neither of them has
- * (docs/decisions/0091-grpc-js-server.md). A client that exceeds a limit is disconnected.
+ * (docs/design/clients.md#grpc-js). A client that exceeds a limit is disconnected.
  *
  * nghttp2 and Node.js enforce these limits themselves: a burst of 1,000 resets and then 33 per second, 1,000 refused
  * streams or invalid frames, 8 CONTINUATION frames per header block, and 1,000 unsent acknowledgments. After some

@@ -1,6 +1,6 @@
 /**
  * The status of a failed call, in gRPC's standard form: the trailer `grpc-status-details-bin` holds a `google.rpc.Status`
- * with an `ErrorInfo`, and with a `RetryInfo` if waiting helps (docs/decisions/0190-grpc-status-details.md).
+ * with an `ErrorInfo`, and with a `RetryInfo` if waiting helps (docs/design/clients.md#grpc).
  *
  * The few fields are encoded by hand, so that neither the server nor reflection needs more proto files. In return,
  * grpcurl prints the details only in Base64. The statuses that grpc-js sends by itself have no details.

@@ -1,6 +1,6 @@
 /**
  * The handshake in which two nodes prove to each other that they have the same key
- * (docs/decisions/0046-cluster-secret.md):
+ * (docs/design/security.md#node-authentication):
  *
  *   dialer    offer
  *   listener  offer

@@ -3,7 +3,7 @@
  * replication/codec/peer/handshake.ts for the handshake. This file accepts connections from other nodes, maintains the
  * links, sends keep-alives, and closes connections that go silent or don't complete their handshake.
  *
- * The raft and forward channels share a link, and the bulk channel has its own (docs/decisions/0100-shared-link.md).
+ * The raft and forward channels share a link, and the bulk channel has its own (docs/design/raft.md#the-turn-loop).
  * Frames that are sent during one event loop callback (a turn) are collected. They go out in one write per connection, when
  * the callback returns or calls `flush`.
  */
@@ -561,7 +561,7 @@ export interface LinkDeps {
  * dropped.
  *
  * On a stable `raft` link, the node with the higher id moves its frames to its incoming connection, so that TCP's
- * acknowledgments travel with the responses (docs/decisions/0141-fewer-packets.md).
+ * acknowledgments travel with the responses (docs/design/requests.md#short-paths).
  */
 class PeerLink {
   private out: PeerConnection | null = null;

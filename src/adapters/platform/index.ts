@@ -1,5 +1,5 @@
 /**
- * Everything that differs between Linux, macOS and Windows (docs/decisions/0121-platforms.md). This is a separate
+ * Everything that differs between Linux, macOS and Windows (docs/design/cluster.md#platforms). This is a separate
  * `adapters` entry point, because the program needs it before the rest of its code is loaded.
  */
 export { makeDirectory, syncFile, writeFiles } from './durable-files.js';

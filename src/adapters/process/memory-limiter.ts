@@ -1,5 +1,5 @@
 /**
- * Keeps a server below its memory limit, whatever its clients do (docs/decisions/0176-clients-near-the-limit.md). Near
+ * Keeps a server below its memory limit, whatever its clients do (docs/design/requests.md#near-the-memory-limit). Near
  * the limit, it collects garbage. If that doesn't free enough, it disconnects the clients that hold the most memory.
  */
 import { ALLOCATIONS } from '../../foundation/base/index.js';

@@ -1,4 +1,4 @@
-/** Returns the C library's free memory to the operating system (docs/decisions/0011-budgets.md#memory-outside-the-tables). */
+/** Returns the C library's free memory to the operating system (docs/design/memory.md#memory-outside-the-tables). */
 import { loadGlibcFunction, type GlibcFunction } from '../platform/glibc.js';
 
 /** Undefined until the first use. */

@@ -1,5 +1,5 @@
 /**
- * Defines the IPC messages between a supervisor and its child processes (docs/decisions/0053-processes.md). A child
+ * Defines the IPC messages between a supervisor and its child processes (docs/design/cluster.md#processes). A child
  * uses `SupervisorChannel` to send and receive them.
  */
 import type { Socket } from 'node:net';

@@ -1,6 +1,6 @@
 /**
  * Starts a server's processes, restarts them when they exit or hang, passes connections to them, and stops them
- * (docs/decisions/0053-processes.md).
+ * (docs/design/cluster.md#processes).
  *
  * The first process starts alone, because it locks the data directory, and because new processes get a copy of its
  * cluster secret. Clients are accepted once all processes are listening, so that a new cluster includes all of them.

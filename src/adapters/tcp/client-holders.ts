@@ -1,6 +1,6 @@
 /**
  * The client connections of all protocols, and the memory that each of them holds. Near its memory limit, a server
- * disconnects those that hold the most (docs/decisions/0176-clients-near-the-limit.md).
+ * disconnects those that hold the most (docs/design/requests.md#near-the-memory-limit).
  */
 import { fstatSync } from 'node:fs';
 import type { Socket } from 'node:net';

@@ -1,6 +1,6 @@
 /**
  * `quorate chaos`: runs the chaos harness against a temporary cluster, or against a running cluster that allows chaos
- * tests (docs/decisions/0068-chaos-in-the-package.md).
+ * tests (docs/internals/testing.md#the-chaos-harness).
  */
 import type { Command } from 'commander';
 

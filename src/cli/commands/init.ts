@@ -108,7 +108,7 @@ function checkOptions({ nodes, replicas, allowFewer, ifNeeded, record }: InitOpt
     );
 }
 
-/** Retries until a cluster exists, whether or not this command creates it (docs/decisions/0122-orchestrators.md). */
+/** Retries until a cluster exists, whether or not this command creates it (docs/design/cluster.md#orchestrators). */
 async function createIfNeeded(run: CommandRun, options: InitOptions): Promise<void> {
   const { shards, replicas, nodes = 0, allowFewer = false, wait = WAIT_MS, record } = options;
   const { tty } = run.deps;

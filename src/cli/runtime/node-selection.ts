@@ -1,6 +1,6 @@
 /**
  * `node drain --all-except` and `node remove --all-except`, which an orchestrator runs when it scales a cluster down
- * (docs/decisions/0122-orchestrators.md). Each step is derived from the cluster's current state, so the command can be
+ * (docs/design/cluster.md#orchestrators). Each step is derived from the cluster's current state, so the command can be
  * interrupted and repeated at any point.
  */
 import { count, machineOf, QuorateError, type NodeId } from '../../foundation/base/index.js';

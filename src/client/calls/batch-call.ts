@@ -1,5 +1,5 @@
 /**
- * A batch call, such as `getMany` (docs/decisions/0033-flow-control.md). The batch passes its items to the dispatcher,
+ * A batch call, such as `getMany` (docs/design/clients.md#flow-control). The batch passes its items to the dispatcher,
  * which sends them to the nodes. Only a limited number of items (the window) is outstanding at a time. More items
  * follow as earlier items complete, so a million items neither stall the event loop nor fill the heap. Each shard has
  * its own share of the window, so an unavailable shard doesn't delay the others.

@@ -1,6 +1,6 @@
 /**
  * Shared code for lists, hashes, sets, sorted sets and streams. It converts elements and replies, and sends each
- * command as a name and arguments, as `cache.call` does (docs/decisions/0097-generic-call.md). Unlike `cache.call`, a
+ * command as a name and arguments, as `cache.call` does (docs/design/clients.md#the-generic-call). Unlike `cache.call`, a
  * collection's methods know each command's keys and whether it writes. So their reads are retried like any other read,
  * and each call stays in order with all other calls on its keys.
  */

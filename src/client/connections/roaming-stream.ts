@@ -1,5 +1,5 @@
 /**
- * A long-lived stream that any node can serve, such as the shard map or a watch (docs/decisions/0188-reaching-a-node.md). It
+ * A long-lived stream that any node can serve, such as the shard map or a watch (docs/design/clients.md#reaching-a-node). It
  * goes through the addresses in rounds, and leaves a node as soon as any of the client's streams finds it silent.
  */
 import { AddressRounds, type AddressBook, type AddressPorts } from '../../foundation/base/index.js';

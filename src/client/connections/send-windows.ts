@@ -1,5 +1,5 @@
 /**
- * Limits what each shard has in flight on one stream (docs/decisions/0033-flow-control.md). Operations beyond a shard's
+ * Limits what each shard has in flight on one stream (docs/design/clients.md#flow-control). Operations beyond a shard's
  * window wait in the client, where they are certain to have had no effect.
  *
  * A window is the smaller of two amounts. One is what is still free of the node's limits, so that a shard that doesn't

@@ -1,5 +1,5 @@
 /**
- * Keeps calls going behind a proxy that limits the total size of a stream (docs/decisions/0188-reaching-a-node.md). Such a proxy
+ * Keeps calls going behind a proxy that limits the total size of a stream (docs/design/clients.md#reaching-a-node). Such a proxy
  * breaks the whole stream, often without closing it, and never says what its limit is.
  *
  * So once a large stream has broken, its address is *limited* to what that stream had carried. Streams are then replaced after

@@ -1,7 +1,7 @@
 /**
  * Runs a function once per key across the cluster, and returns its result to every caller that uses the key. While the
  * function runs, the key holds a lease (lock.ts). The result then replaces the lease atomically. A cache evicts
- * neither, and grants the lease only if it has room for results (docs/decisions/0183-what-is-evictable.md).
+ * neither, and grants the lease only if it has room for results (docs/design/memory.md#what-is-evictable).
  */
 import {
   concatBytes,

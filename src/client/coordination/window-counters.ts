@@ -1,5 +1,5 @@
 /**
- * Gives each window length that is used with a key its own counter (docs/decisions/0198-rate-limit-windows.md).
+ * Gives each window length that is used with a key its own counter (docs/design/clients.md#rate-limits).
  *
  * The first window length counts in the key itself, and a *claim* beside the key records that length. Any other length counts
  * in a *side counter*. A length never uses the key while its side counter exists, so it has one counter at a time.

@@ -2,14 +2,14 @@
  * Decides the order in which a client's operations are sent, and which are retried. This is a pure state machine with
  * no timers, sockets or callbacks. Its methods take an event and its time, and return what to do.
  *
- * Each shard has a main queue, and a key's slot determines its shard (docs/decisions/0112-clients-and-slot-migrations.md):
+ * Each shard has a main queue, and a key's slot determines its shard (docs/design/clients.md#order-and-retries):
  * - Operations are sent in call order, on one stream at a time. The shard doesn't run a write if the one before it was
  *   lost or rejected on its way.
  * - After a failure, the queue waits until it has nothing in flight. It looks up the outcome of each write that is *in
  *   doubt*, because its response was lost. It then sends the operations that haven't run again, in order and with new
  *   sequence numbers. After they complete, it continues with the operations that were never sent.
  * - A read is *independent* if no pending write may change its result. It goes in another queue, and the node doesn't order it
- *   with the stream's writes (docs/decisions/0178-independent-reads.md). So the two queues wait for each other's earlier
+ *   with the stream's writes (docs/design/requests.md#independent-reads). So the two queues wait for each other's earlier
  *   operations on the same key.
  * - An operation with keys in several shards goes in another queue. So does one that is rejected for a lock or for memory,
  *   which *steps aside*, as does one whose size is on trial.

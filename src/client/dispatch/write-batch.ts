@@ -1,5 +1,5 @@
 /**
- * Combines the writes of a client that mostly reads (docs/decisions/0178-independent-reads.md). Otherwise each of its
+ * Combines the writes of a client that mostly reads (docs/design/requests.md#independent-reads). Otherwise each of its
  * messages would bring a few writes and cause a commit, which costs more CPU time than all of the message's reads.
  *
  * Holding small batches of reads too would delay them by up to a round trip. Making the leader answer a message's reads

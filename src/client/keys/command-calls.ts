@@ -1,5 +1,5 @@
 /**
- * `cache.call`: runs any data command by name (docs/decisions/0097-generic-call.md).
+ * `cache.call`: runs any data command by name (docs/design/clients.md#the-generic-call).
  *
  * Ordering and sessions are per shard, so a call must wait in the queue of its first key's shard. Unless command-keys.ts
  * lists the command, the client guesses that the first argument is that key. If it isn't, the server runs nothing and
@@ -82,7 +82,7 @@ const OPTIONS = [...CALL_OPTIONS, 'as'];
 const EVAL_OPTIONS = [...OPTIONS, 'keys', 'args', 'readOnly'];
 /**
  * A script is retried if it needs keys of another shard, unless a later operation on its keys has completed. So its first
- * runs with each first key are trials (docs/decisions/0136-automatic-placement.md).
+ * runs with each first key are trials (docs/design/moving-keys.md#automatic-placement).
  */
 const SCRIPT_TRIALS = 16;
 const TRIAL_COUNTERS = 4096;

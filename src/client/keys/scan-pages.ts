@@ -1,6 +1,6 @@
 /**
  * Reads the keys in a slot range page by page. Each key is returned once, even while keys move between shards
- * (docs/decisions/0112-clients-and-slot-migrations.md).
+ * (docs/design/clients.md#order-and-retries).
  *
  * All shards order keys by the same hash, so the scan can track its progress without referring to shards. It keeps a
  * list of unfinished slot ranges, each with the hash at which to continue. If the shard that returns a page owns only

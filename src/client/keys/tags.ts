@@ -1,5 +1,5 @@
 /**
- * Tags let one write invalidate many cached entries (docs/decisions/0049-namespaces.md). Each tag has one key, its
+ * Tags let one write invalidate many cached entries (docs/design/clients.md#namespaces). Each tag has one key, its
  * marker, which holds a random number called the tag's generation. An entry stores the generation that the tag had
  * before the entry's value was loaded. The entry is valid only while the marker still has that generation. The marker's
  * name depends only on the tag, so splits and merges don't affect it.
@@ -7,7 +7,7 @@
  * A hard invalidation deletes the marker, and a soft invalidation adds 1 to it. A marker that expires, is evicted, or
  * holds anything but a number also invalidates its entries, which is always safe. So the number also tells the
  * cluster whether it may evict the marker, which it may only if it may evict all of the tag's values
- * (docs/decisions/0183-what-is-evictable.md).
+ * (docs/design/memory.md#what-is-evictable).
  */
 import {
   encodeUtf8,

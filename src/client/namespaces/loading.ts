@@ -1,5 +1,5 @@
 /**
- * `getOrLoad`: reads a key, and loads its value if necessary (docs/decisions/0049-namespaces.md).
+ * `getOrLoad`: reads a key, and loads its value if necessary (docs/design/clients.md#namespaces).
  *
  * A process runs at most one load per key at a time, called a flight. The flight either takes the key's lease and calls
  * the loader, or waits for the process that holds the lease. Other callers wait for the flight.
@@ -7,7 +7,7 @@
  * A caller never gets a value that was invalidated before its call. So it accepts a flight's value only if the read or
  * loader that produced the value started after the call. Otherwise it reads the key again, which almost always finds
  * what the flight stored. A load that stores nothing leaves an outcome for the other processes instead, and the same
- * rule applies to a miss that arrives that way (docs/decisions/0189-shared-outcomes.md).
+ * rule applies to a miss that arrives that way (docs/design/clients.md#leases-and-outcomes).
  *
  * The process may write a key while a `getOrLoad` for that key is running. The `getOrLoad` then counts as happening
  * before the write, because its first read is sent before the write. Once the write has started, the `getOrLoad`

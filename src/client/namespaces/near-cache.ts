@@ -1,5 +1,5 @@
 /**
- * In-process copies of a namespace's values (docs/decisions/0049-namespaces.md).
+ * In-process copies of a namespace's values (docs/design/clients.md#namespaces).
  *
  * A copy is returned only if it is known to have been the key's value at most `maxStale` ago. A new copy counts as
  * current as of the time when the read that fetched it was sent.

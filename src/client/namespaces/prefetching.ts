@@ -1,6 +1,6 @@
 /**
  * Reads keys into a near cache before the application asks for them: the keys that are related to a key it has read,
- * and the cluster's hot keys (docs/decisions/0157-sdk-prefetching.md).
+ * and the cluster's hot keys (docs/design/clients.md#near-caches).
  *
  * A prefetch is linearizable, but shares the queue of stale reads. In the leader's queue, it could keep an earlier,
  * rejected write to its key from being retried. It isn't ordered with writes, so it skips a key that is being written.

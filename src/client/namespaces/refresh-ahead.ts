@@ -1,5 +1,5 @@
 /**
- * Decides when `refreshAhead` reloads a fresh value (docs/decisions/0049-namespaces.md).
+ * Decides when `refreshAhead` reloads a fresh value (docs/design/clients.md#namespaces).
  *
  * A value can be brief: its lifetime is about as short as `refreshAhead`, because its loader chose that, or a rule
  * limits it. It would be due as soon as it is stored, so it is reloaded after half of its lifetime instead.

@@ -1,5 +1,5 @@
 /**
- * Lets two versions of a namespace share a key (docs/decisions/0049-namespaces.md). Each reads only its own entry, its
+ * Lets two versions of a namespace share a key (docs/design/clients.md#namespaces). Each reads only its own entry, its
  * shape. A load keeps the other shape beside its own, and every other write drops it.
  *
  * The shape without a version is the ordinary entry, and the others are in a field that older SDKs skip, and drop when

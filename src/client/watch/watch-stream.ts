@@ -1,6 +1,6 @@
 /**
  * Keeps one `Watch` call open, moving between nodes as needed, and passes on each shard's changes without gaps or
- * duplicates (docs/decisions/0048-watch.md).
+ * duplicates (docs/design/reads.md#watches).
  *
  * Every two seconds it sends a probe, which every shard must respond to. If the node has reported nothing for some
  * shard by the next probe, the node may be cut off from the cluster. The stream then moves to the next node.

@@ -1,6 +1,6 @@
 /**
  * The cluster bus carries small, best-effort messages between nodes. Messages to one node arrive in order and at most
- * once, and lost messages aren't resent (docs/decisions/0043-messages-between-clients.md).
+ * once, and lost messages aren't resent (docs/design/reads.md#the-cluster-bus).
  *
  * All messages from one event loop turn go out in one frame per node. Frames are numbered, so a receiver can detect
  * that it missed some because the link broke, a queue was full or the sender restarted. It then calls `onGap`.

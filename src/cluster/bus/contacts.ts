@@ -1,6 +1,6 @@
 /**
  * Tracks which members this node is in contact with, and therefore which of them may have subscribers
- * (docs/decisions/0159-subscribers-miss-nothing.md).
+ * (docs/design/reads.md#pubsub).
  *
  * Invariant: this node stops believing that a member has no subscribers within `BELIEF_MS_MAX` after the last bytes that
  * the member got through to it.

@@ -1,7 +1,7 @@
 /**
  * Carries the messages of PUBLISH to the nodes that may have subscribers, in order and once. A message is kept, and resent
  * if necessary, until each of those nodes has acknowledged it or a permit allows skipping the node (skip-permits.ts,
- * docs/decisions/0159-subscribers-miss-nothing.md).
+ * docs/design/reads.md#pubsub).
  *
  *   publish     u64 boot number | u64 the sender's latest permit to skip the receiver, or 0 | u64 number
  *               | u64 the oldest number that the sender still has | the message

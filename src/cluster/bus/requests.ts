@@ -1,5 +1,5 @@
 /**
- * Requests and replies on the cluster bus (docs/decisions/0043-messages-between-clients.md). Each kind of request has
+ * Requests and replies on the cluster bus (docs/design/reads.md#the-cluster-bus). Each kind of request has
  * its own topic, and all replies share one:
  *
  *   a request   u32 number | the request's fields

@@ -1,7 +1,7 @@
 /**
  * A node needs a *permit* to confirm a message that another node hasn't acknowledged. A majority of the *witnesses*, which
  * are the nodes of the meta group's voters, note the permit, so that the skipped node finds out even if the sender dies
- * (docs/decisions/0159-subscribers-miss-nothing.md).
+ * (docs/design/reads.md#pubsub).
  *
  *   skipPermit   a request: u32 the skipped node | u64 boot number | u64 the permit's number      (the reply is empty)
  *

@@ -1,6 +1,6 @@
 /**
  * A node with subscribers asks the other nodes once a second whether anyone has skipped it (skip-permits.ts,
- * docs/decisions/0159-subscribers-miss-nothing.md).
+ * docs/design/reads.md#pubsub).
  *
  *   subscriberCheck   a request without fields
  *   its reply         u64 boot number | u32 count

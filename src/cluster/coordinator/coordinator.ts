@@ -1,5 +1,5 @@
 /**
- * The coordinator (docs/decisions/0016-coordinator.md). It runs on the meta group's leader, plans which nodes hold
+ * The coordinator (docs/design/cluster.md#the-coordinator). It runs on the meta group's leader, plans which nodes hold
  * which replicas, and executes the plans. Every node has an instance and calls `poll` a few times a second, but only
  * the meta leader's instance does anything or keeps any state.
  */

@@ -1,6 +1,6 @@
 /**
  * Collects the nodes' memory reports on the meta group's leader, and decides when to divide the memory among the shards
- * again (docs/decisions/0181-memory-shares.md). memory-shares.ts computes the shares.
+ * again (docs/design/memory.md#shares). memory-shares.ts computes the shares.
  */
 import { hasSlots, type GroupId, type MonoMs, type NodeId } from '../../foundation/base/index.js';
 import type { MemoryReport } from '../../replication/codec/index.js';

@@ -1,5 +1,5 @@
 /**
- * Decides how much memory each shard should have (docs/decisions/0181-memory-shares.md). Every shard makes a few claims.
+ * Decides how much memory each shard should have (docs/design/memory.md#shares). Every shard makes a few claims.
  * They are served in order of priority, as far as all of the shard's nodes have memory left:
  *
  *   1. a small minimum

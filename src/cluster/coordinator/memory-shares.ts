@@ -1,5 +1,5 @@
 /**
- * Divides the nodes' memory among the shards (docs/decisions/0181-memory-shares.md). A shard's share is first written to the
+ * Divides the nodes' memory among the shards (docs/design/memory.md#shares). A shard's share is first written to the
  * meta group. The shard then applies the share as its memory limit, which is called its budget. This module is pure: it
  * takes the meta group's state and the reports from nodes and leaders, and returns the shares that can be written now.
  *
@@ -12,7 +12,7 @@
  * memory-division.ts decides what the shares should be.
  *
  * A slot migration copies keys from source shards to target shards. The targets' nodes must also free memory for that
- * copy (docs/decisions/0115-changing-shards.md).
+ * copy (docs/design/moving-keys.md#slot-migrations).
  */
 import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../../foundation/base/index.js';
 import type { MemoryRow } from '../../replication/codec/index.js';

@@ -37,7 +37,7 @@ export interface CoordinatorSettings {
   readonly retireAfterMs: number;
 }
 
-/** Memory accounting for the active slot migration's copy (docs/decisions/0115-changing-shards.md). */
+/** Memory accounting for the active slot migration's copy (docs/design/moving-keys.md#slot-migrations). */
 export interface CopyMemory {
   /**
    * Asks a shard's leader how its keys are distributed. `done` gets null if there is no response, or if the nodes haven't
@@ -100,7 +100,7 @@ export interface CoordinatorPorts {
   readonly logger: Logger;
 }
 
-/** Makes automatic placements on the coordinator (docs/decisions/0136-automatic-placement.md). */
+/** Makes automatic placements on the coordinator (docs/design/moving-keys.md#automatic-placement). */
 export interface KeyPlacer {
   /** Why the linked keys can't be placed, or null if they can. */
   whyNot(link: LinkedKeys): string | null;

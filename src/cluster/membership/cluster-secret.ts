@@ -1,5 +1,5 @@
 /**
- * Manages a node's cluster secret (docs/decisions/0046-cluster-secret.md). The node loads the secret from disk if it
+ * Manages a node's cluster secret (docs/design/security.md#node-authentication). The node loads the secret from disk if it
  * has one. Otherwise, the node that creates the cluster generates the secret, and any other node generates a proposal.
  * A node with a proposal polls the other members until they agree on a secret. The secret is used by the authenticator,
  * which verifies connections between nodes. If the node has no authenticator, this class does nothing.
@@ -148,7 +148,7 @@ export class SecretKeeper {
 
 // ---- agreement --------------------------------------------------------------------------------------------------
 //
-// Picks a member's next secret based on the other members' secrets (docs/decisions/0046-cluster-secret.md). Pure.
+// Picks a member's next secret based on the other members' secrets (docs/design/security.md#node-authentication). Pure.
 
 /**
  * `others` has an entry for every other member, which is null if it didn't respond. Returns `own` if nothing changes.

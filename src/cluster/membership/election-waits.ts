@@ -1,6 +1,6 @@
 /**
  * Makes an administrator's request wait for a group's election, whichever protocol it arrived in
- * (docs/decisions/0026-calls-between-nodes.md). The request is repeated until its deadline, but only after a failure that
+ * (docs/design/cluster.md#calls-between-nodes). The request is repeated until its deadline, but only after a failure that
  * guarantees that nothing has changed. It fails without waiting if the group has lost its quorum.
  */
 import type { ErrorReason, GroupId } from '../../foundation/base/index.js';

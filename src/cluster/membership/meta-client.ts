@@ -247,7 +247,7 @@ function stateOf(replica: Replica): MetaState {
 
 // ---- meta history -----------------------------------------------------------------------------------------------
 //
-// Chooses between two meta group leaders (docs/decisions/0018-lost-majority.md). After losing its majority, the
+// Chooses between two meta group leaders (docs/design/cluster.md#lost-majorities). After losing its majority, the
 // group may have been recovered twice, on nodes that didn't know about each other. That creates two histories, each
 // with its own leader, and one of them must be discarded. The history with the higher number wins. The number is part
 // of the cluster map, so every node can decide independently.
@@ -287,7 +287,7 @@ function hasOlderHistory({ configuration }: Replica, { metaGroup }: MetaState): 
 // ---- duplicate instance -----------------------------------------------------------------------------------------
 //
 // When a node appears to restart, checks whether its previous process is still running
-// (docs/decisions/0017-rejected-nodes.md).
+// (docs/design/cluster.md#node-identity).
 //
 // A node counts its starts in its data directory, as the boot number. If the directory is copied while the node is
 // running, a process started on the copy gets the same boot number as a real restart would. The only difference is that

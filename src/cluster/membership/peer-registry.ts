@@ -5,7 +5,7 @@
  * The meta group's state has the addresses. After nodes restart at different addresses, though, the state is stale, and
  * the meta group may be unable to elect a leader until its nodes find each other. So if a node announces an address
  * with a higher boot number than the state records, that address overrides the state
- * (docs/decisions/0028-changed-addresses.md). Nodes gossip such addresses until the state has them.
+ * (docs/design/cluster.md#changed-addresses). Nodes gossip such addresses until the state has them.
  *
  * A removed node keeps getting gossip for a while, so that it learns of its removal. After that, its links are closed
  * and new ones are rejected.

@@ -3,7 +3,7 @@
  * versions, labels, boot number and a random nonce, and retries until the meta group's state has them.
  *
  * Only the meta group decides whether this node may keep running. When a peer rejects a link, this node doesn't take
- * the peer's word for it, and checks with the meta group (docs/decisions/0017-rejected-nodes.md).
+ * the peer's word for it, and checks with the meta group (docs/design/cluster.md#node-identity).
  */
 import { QuorateError, type ErrorReason, type NodeId } from '../../foundation/base/index.js';
 import type { Replica } from '../../replication/group/index.js';
@@ -63,7 +63,7 @@ export class NodeRegistration {
     }
     if (own?.instanceId !== self.instanceId) {
       // Either the cluster forgot this node while it was down, or the meta group was recovered from a replica that
-      // didn't know the node, and may have given its id to another node (docs/decisions/0018-lost-majority.md).
+      // didn't know the node, and may have given its id to another node (docs/design/cluster.md#lost-majorities).
       if (this.deps.giveUpMembership()) {
         this.isOver = true;
         return;

@@ -1,7 +1,7 @@
 /**
  * Calls the `--join` addresses while this node can't reach other members. After nodes restart at different addresses,
  * every address that a node remembers may be wrong, and only the operator's addresses still work
- * (docs/decisions/0028-changed-addresses.md). One response is enough, because the responding node knows where the other
+ * (docs/design/cluster.md#changed-addresses). One response is enough, because the responding node knows where the other
  * nodes are.
  *
  * Over gRPC, a node accepts addresses only in the responses to these calls, and never those that a caller claims to have.

@@ -1,6 +1,6 @@
 /**
  * Determines which groups this node can serve: those that have a quorum and a leader that this node can reach. Health
- * checks, metrics, `quorate status` and `quorate doctor` all rely on this (docs/decisions/0031-ready-to-serve.md).
+ * checks, metrics, `quorate status` and `quorate doctor` all rely on this (docs/design/cluster.md#readiness).
  *
  * A local replica knows its leader from Raft, and forgets it when the leader goes silent or loses its quorum. A shard
  * without a local replica counts as served if its last known leader and a majority of its voters are reachable.

@@ -140,7 +140,7 @@ export function readOnlyValueOf({ settings }: MetaState): string {
 }
 
 /**
- * Encodes an operator's decision to skip a request in a shard's log (docs/decisions/0073-apply-failures.md). The
+ * Encodes an operator's decision to skip a request in a shard's log (docs/design/raft.md#apply-failures). The
  * shard's replicas are queried first, and `seen` is the map version from before that query.
  */
 export function encodeSkipRequest(seen: MapVersion, request: SkippedRequest): Uint8Array {

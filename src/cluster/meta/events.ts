@@ -1,5 +1,5 @@
 /**
- * The cluster's event list, as stored by the meta group's replicas (docs/decisions/0064-events.md). It isn't part of
+ * The cluster's event list, as stored by the meta group's replicas (docs/design/cluster.md#events). It isn't part of
  * `MetaState`, so an event doesn't create a new shard map version and isn't sent to every node.
  *
  * Invariants: ids increase by one, a batch is added only once, and the list has at most `EVENTS_MAX` events.

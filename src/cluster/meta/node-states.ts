@@ -115,7 +115,7 @@ export function noSuchNode(state: MetaState, id: NodeId): string {
 
 // ---- upgrade ----------------------------------------------------------------------------------------------------
 //
-// Rules for the cluster version (docs/decisions/0015-cluster-version.md): which nodes may join, and whether the version
+// Rules for the cluster version (docs/internals/formats.md#changing-a-format): which nodes may join, and whether the version
 // can be raised. Both are decided when a command is applied, from the state in the log. So if a raise races with the
 // registration of a node that doesn't support the new version, whichever comes second in the log is rejected.
 

@@ -1,4 +1,4 @@
-/** Which keys each shard owns, according to the meta group (docs/decisions/0110-slot-migration.md). */
+/** Which keys each shard owns, according to the meta group (docs/design/moving-keys.md#slot-migrations). */
 import {
   containsSlots,
   hasSlots,

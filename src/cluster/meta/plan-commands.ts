@@ -1,5 +1,5 @@
 /**
- * Commands that change plans (docs/decisions/0016-coordinator.md). A plan is a recorded change to the cluster, such as
+ * Commands that change plans (docs/design/cluster.md#the-coordinator). A plan is a recorded change to the cluster, such as
  * draining a node. Each of its moves adds or drops replicas of one group.
  *
  * Whether a step is allowed is decided when the command is applied, from the state in the log. Concurrent

@@ -1,5 +1,5 @@
 /**
- * The coordinator's plans and their progress (docs/decisions/0016-coordinator.md). A plan is a list of moves. A move
+ * The coordinator's plans and their progress (docs/design/cluster.md#the-coordinator). A plan is a list of moves. A move
  * changes one group's members in several phases. Each phase is committed in the meta group before it is executed.
  *
  *   plan: u32 id | u8 kind | u8 state | u32 node | u64 begun ms | u64 ended ms | string16 note | u32 count | move…
@@ -114,7 +114,7 @@ export interface Plan {
   readonly slotMigration?: SlotMigration;
 }
 
-/** See docs/decisions/0110-slot-migration.md. */
+/** See docs/design/moving-keys.md#slot-migrations. */
 export const SLOT_MIGRATION_PHASES = ['waiting', 'creating', 'copying', 'cleaning', 'over'] as const;
 export type SlotMigrationPhase = (typeof SLOT_MIGRATION_PHASES)[number];
 
@@ -145,7 +145,7 @@ export interface SlotMigration extends WantedSlotMigration {
    * target shards use it to reject commands from older attempts. 0 before the first attempt.
    */
   readonly epoch: MapVersion;
-  /** The part of `slots` that is being copied, or that was copied last (docs/decisions/0135-migration-slices.md). */
+  /** The part of `slots` that is being copied, or that was copied last (docs/design/moving-keys.md#slices). */
   readonly slice: SlotRange;
   /** How many of the `slots` the target owns already. An abort doesn't move them back. */
   readonly movedSlotCount: number;

@@ -1,6 +1,6 @@
 /**
  * The meta group's part in a recovery, in which a shard that has lost its majority continues from one replica
- * (docs/decisions/0018-lost-majority.md). Checking which nodes are alive is left to the coordinator (the meta group's
+ * (docs/design/cluster.md#lost-majorities). Checking which nodes are alive is left to the coordinator (the meta group's
  * leader). A recovery is a plan with one move, which drops all current replicas and adds the successor: the surviving
  * replica under a new id.
  *
@@ -99,7 +99,7 @@ export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
   return { state: after, nodeId: 0 };
 }
 
-// ---- slot migrations missing from the recovered state (docs/decisions/0115-changing-shards.md)
+// ---- slot migrations missing from the recovered state (docs/design/moving-keys.md#slot-migrations)
 // -------------------------
 
 /**

@@ -1,6 +1,6 @@
 /**
  * Records the nodes whose address was taken by a node with an empty data directory
- * (docs/decisions/0122-orchestrators.md). Their ids are stored as an entry among the settings:
+ * (docs/design/cluster.md#orchestrators). Their ids are stored as an entry among the settings:
  *
  *   nodes:replaced = ID,ID,…
  *

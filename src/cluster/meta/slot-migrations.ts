@@ -1,5 +1,5 @@
 /**
- * The commands that split and merge shards, move slots, and place keys (docs/decisions/0110-slot-migration.md). To
+ * The commands that split and merge shards, move slots, and place keys (docs/design/moving-keys.md#slot-migrations). To
  * place keys is to keep all keys of a prefix or database in one shard. Each command raises the map version, so that
  * every node learns of it. The routing version is the map version at which a key last changed its shard or slot.
  *

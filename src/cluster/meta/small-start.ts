@@ -1,6 +1,6 @@
 /**
  * The number of replicas in a cluster that begins on fewer than three machines. It keeps the number that it began with
- * until it has three, and then gets its default (docs/decisions/0002-bootstrap.md).
+ * until it has three, and then gets its default (docs/design/cluster.md#creating-a-cluster).
  */
 import { CLUSTER_VERSION_8 } from '../../foundation/base/index.js';
 import { SETTINGS_MAX } from './settings-and-shares.js';

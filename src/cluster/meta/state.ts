@@ -403,7 +403,7 @@ export function decodeProfile(r: ByteReader): StartProfile {
 // ---- users and functions ----------------------------------------------------------------------------------------
 //
 // The tables of users and of function libraries, which the meta group stores as opaque bytes
-// (docs/decisions/0045-users.md and 0146-functions.md).
+// (docs/design/security.md#users and 0146-functions.md).
 //
 //   in the state:  u64 version | u32 length | table
 //   storeUsers:    u8 18 | u64 version of the table that was changed, 0 for none | u32 length | new table
@@ -435,7 +435,7 @@ export function decodeTable(r: ByteReader, bytesMax: number): StoredTable {
 
 // ---- skipped requests -------------------------------------------------------------------------------------------
 //
-// Requests in shard logs that an operator turned into errors (docs/decisions/0073-apply-failures.md). They are kept
+// Requests in shard logs that an operator turned into errors (docs/design/raft.md#apply-failures). They are kept
 // forever, because any replica may still replay them.
 //
 //   request       u32 group | u64 index | u64 term | u32 position | u8 count | u32 abandoned replica…

@@ -1,5 +1,5 @@
 /**
- * Detects when an in-memory cluster is permanently lost (docs/decisions/0061-storage-in-memory.md): a group has no
+ * Detects when an in-memory cluster is permanently lost (docs/design/storage.md#in-memory-storage): a group has no
  * leader, and at least half of its voters were in processes that have exited. No restart can bring those voters back.
  * The code that started this node then restarts it (`onClusterLost`), and the nodes create a new, empty cluster.
  *

@@ -1,5 +1,5 @@
 /**
- * Handles local replicas whose state machine threw an exception (docs/decisions/0073-apply-failures.md). If it threw
+ * Handles local replicas whose state machine threw an exception (docs/design/raft.md#apply-failures). If it threw
  * during a read, the replica is reloaded. If it threw while applying an entry, the replica halts: it discards its state
  * machine, but keeps taking part in Raft, until one of the following happens.
  *
@@ -7,7 +7,7 @@
  *   An operator skips the failing request   The replica is reloaded.
  *   The node restarts                       The replica is reloaded once the meta group has registered the restart.
  *
- * A replica also halts if this node is too small for a request (docs/decisions/0085-small-machines.md). If that request
+ * A replica also halts if this node is too small for a request (docs/design/memory.md#small-machines). If that request
  * was in the log when the node started, and the replica can't be rebuilt, the node exits and says what it needs.
  *
  * Invariant: once a replica has reported its halt, an operator may rely on that report to skip the request. So the

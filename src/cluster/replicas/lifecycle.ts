@@ -1,6 +1,6 @@
 /**
  * Creates and deletes this node's replicas, and keeps the meta group's record of each group's members accurate
- * (docs/decisions/0005-membership.md). A replica that may have lost or corrupted data is called suspect. A successor is
+ * (docs/design/raft.md#membership-changes). A replica that may have lost or corrupted data is called suspect. A successor is
  * a replica with a new id that replaces an old one. The map is this node's copy of the meta group's state, which lists
  * the shards and their replicas.
  *
@@ -360,7 +360,7 @@ export class Lifecycle {
 
   /**
    * Lets a suspect replica resume with the entries in its log. It moves to a term of the next history, so any leader
-   * that needs its vote starts that history (docs/decisions/0125-rewinds.md).
+   * that needs its vote starts that history (docs/design/time.md#rewinds).
    */
   resume(replica: Replica): void {
     const { host, store, recover } = this.deps;

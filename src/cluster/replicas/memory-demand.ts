@@ -1,6 +1,6 @@
 /**
  * Measures how much a shard would gain from more memory: how fast data comes in, and what its least valuable keys are
- * worth (docs/decisions/0181-memory-shares.md). Followers measure too, because they may become the leader.
+ * worth (docs/design/memory.md#shares). Followers measure too, because they may become the leader.
  */
 import type { MonoMs } from '../../foundation/base/index.js';
 import type { MemoryRow } from '../../replication/codec/index.js';

@@ -1,6 +1,6 @@
 /**
  * Compares the server's resident memory with its container's limit, and sets the node's memory pressure
- * (docs/decisions/0165-memory-limit.md). The leaders of the node's shards then stop those shards from growing
+ * (docs/design/memory.md#the-containers-limit). The leaders of the node's shards then stop those shards from growing
  * (replication/shard-replica/memory/memory-ceiling.ts).
  */
 import { MemoryPressure, type MetricsRegistry, type MonoMs } from '../../foundation/base/index.js';

@@ -1,5 +1,5 @@
 /**
- * A node's part in allocating memory to shards (docs/decisions/0181-memory-shares.md). Nodes report their limits and usage to
+ * A node's part in allocating memory to shards (docs/design/memory.md#shares). Nodes report their limits and usage to
  * the meta group's leader, which computes each shard's *share* of the memory (cluster/coordinator/memory-allocator.ts).
  * The shard's leader then proposes that share as the shard's *budget* (its memory limit). Every node also applies the
  * cluster's eviction policy to its replicas.

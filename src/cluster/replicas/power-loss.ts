@@ -1,6 +1,6 @@
 /**
  * Handles replicas that may be missing acknowledged writes because power was lost while `log.sync` was off
- * (docs/decisions/0034-without-fsync.md). Such a replica is suspect: it doesn't vote or acknowledge anything. If the
+ * (docs/design/storage.md#writes-without-fsync). Such a replica is suspect: it doesn't vote or acknowledge anything. If the
  * group's other replicas can elect a leader, that leader replaces it. If too many replicas are suspect to elect a
  * leader, they all *resume*: they take part in the group again, with whatever writes they still have.
  *

@@ -1,6 +1,6 @@
 /**
  * Recovers the meta group from the replica in a stopped node's data directory, after most of the group's replicas were
- * lost (docs/decisions/0018-lost-majority.md). Without the meta group there is no coordinator, so an administrator runs
+ * lost (docs/design/cluster.md#lost-majorities). Without the meta group there is no coordinator, so an administrator runs
  * this, and it modifies the files directly.
  */
 import { META_GROUP, QuorateError, type NodeId } from '../../foundation/base/index.js';

@@ -288,7 +288,7 @@ function raftOptions(deps: RecoveryDeps, recovered: RecoveredGroup, suspect: boo
 // ---- missing replicas -------------------------------------------------------------------------------------------
 //
 // Creates replicas that the cluster state assigns to this node but that aren't in the node's log
-// (docs/decisions/0024-log-loss.md).
+// (docs/design/storage.md#lost-logs).
 //
 //   - If the log never lost anything and the group still has its initial members, the replica is new. It is
 //     created as a voter.

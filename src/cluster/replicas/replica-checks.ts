@@ -1,6 +1,6 @@
 /**
  * Continuously checks the replicas of the groups that this node leads
- * (docs/decisions/0060-replicas-check-each-other.md). There are two kinds of check. A comparison compares the replicas'
+ * (docs/design/raft.md#replica-checks). There are two kinds of check. A comparison compares the replicas'
  * state hashes at the same log index. A rehash also makes each replica recompute the hash of its items, to find corrupt
  * memory. A replica that is corrupt or differs from the others is called divergent. A divergent replica is fenced
  * (taken out of service), and suspect-repair.ts then replaces it.
@@ -346,7 +346,7 @@ export class ReplicaChecks {
 // ---- divergent replicas -----------------------------------------------------------------------------------------
 //
 // Uses the responses from a group's replicas to decide which of them are divergent, and whether one can be fenced
-// (docs/decisions/0060-replicas-check-each-other.md). Pure.
+// (docs/design/raft.md#replica-checks). Pure.
 //
 // Invariant: a replica is fenced only if a healthy voter remains and the remaining voters are a majority.
 

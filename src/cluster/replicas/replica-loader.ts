@@ -216,7 +216,7 @@ class MetaReplicaMachine extends MetaMachine implements Machine {
 
 // ---- cold tier --------------------------------------------------------------------------------------------------
 //
-// Opens the cold tier that all shards of a node share (docs/decisions/0059-cold-tier.md).
+// Opens the cold tier that all shards of a node share (docs/design/storage.md#cold-tier).
 
 export interface NodeColdTier extends ColdTierDeps {
   readonly store: BufferedColdStore;

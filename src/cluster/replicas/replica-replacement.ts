@@ -1,6 +1,6 @@
 /**
  * When a group has lost its quorum, a surviving replica is replaced by a successor that is the group's only voter. This
- * file builds the successor's id, configuration and first log entries (docs/decisions/0018-lost-majority.md). For a
+ * file builds the successor's id, configuration and first log entries (docs/design/cluster.md#lost-majorities). For a
  * shard, this runs in a live node (lifecycle.ts). For the meta group, the node is stopped.
  */
 import {

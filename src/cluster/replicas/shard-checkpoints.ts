@@ -9,7 +9,7 @@
  *   - After large deletions: a shard that has shrunk to less than half replaces both of its checkpoints, which also
  *     truncates its log. This needs no further writes.
  *   - After memory has moved to other shards: a restart would otherwise load each shard at its largest, and together
- *     they would exceed the node's memory (docs/decisions/0181-memory-shares.md).
+ *     they would exceed the node's memory (docs/design/memory.md#shares).
  *
  * A node writes one checkpoint at a time. If a request times out, its checkpoint is still written.
  */

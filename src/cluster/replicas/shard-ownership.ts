@@ -1,5 +1,5 @@
 /**
- * A node's part in slot migrations, which move keys between shards (docs/decisions/0110-slot-migration.md). The node
+ * A node's part in slot migrations, which move keys between shards (docs/design/moving-keys.md#slot-migrations). The node
  * tells each shard that it leads which keys the shard map now assigns to that shard. The shard's leader then deletes the
  * keys that it no longer owns (replication/shard-replica/background/background-tasks.ts). Neither step needs the coordinator, so a
  * coordinator crash can't leave a shard blocked in the middle of a slot migration.

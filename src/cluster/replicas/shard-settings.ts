@@ -59,7 +59,7 @@ export interface PrefixRulesDeps {
 
 /**
  * Writes the cluster's prefix rules to the logs of the shards that this node leads, and reports their usage
- * (docs/decisions/0047-rules-by-prefix.md).
+ * (docs/design/memory.md#prefix-rules).
  */
 export class PrefixRules {
   private rules: readonly PrefixRule[] = [];
@@ -245,8 +245,8 @@ export interface ShardSwitchesDeps {
 }
 
 /**
- * Writes the cluster settings `readOnly` (docs/decisions/0057-read-only-cluster.md) and `work.*`
- * (docs/decisions/0072-work-budget.md) to the logs of the shards that this node leads. Exports the first as a metric.
+ * Writes the cluster settings `readOnly` (docs/design/copies.md#read-only-clusters) and `work.*`
+ * (docs/design/data.md#the-work-budget) to the logs of the shards that this node leads. Exports the first as a metric.
  */
 export class ShardSwitches {
   private retryAtMs = new WeakMap<ShardReplica, MonoMs>();
@@ -311,7 +311,7 @@ export class ShardSwitches {
 }
 
 /**
- * Writes the cluster version to the shards' logs (docs/decisions/0015-cluster-version.md). After the meta group raises
+ * Writes the cluster version to the shards' logs (docs/internals/formats.md#changing-a-format). After the meta group raises
  * the version, each shard's leader keeps appending `raiseVersion` to the shard's log until it is applied.
  */
 export class ShardVersions {

@@ -1,6 +1,6 @@
 /**
  * Keeps every replica of a shard informed of which keys are used, so that any of them can choose what to evict
- * (docs/decisions/0010-eviction.md). Each sends the reads that it served to the others, and one that has just
+ * (docs/design/memory.md#eviction). Each sends the reads that it served to the others, and one that has just
  * started copies what another knows. With or without eviction, a follower also tells its leader which keys it has read
  * (shard/kv/state/follower-reads.ts).
  *

@@ -1,5 +1,5 @@
 /**
- * Fits scripts and transactions into this node's memory (docs/decisions/0085-small-machines.md). A node with less
+ * Fits scripts and transactions into this node's memory (docs/design/memory.md#small-machines). A node with less
  * room than the default `work.memoryMax` lists itself in the meta group, which lowers that default for all shards.
  */
 import {

@@ -1,5 +1,5 @@
 /**
- * Chooses the node that the SDK, the proxy or the CLI tries next (docs/decisions/0188-reaching-a-node.md). It does no I/O.
+ * Chooses the node that the SDK, the proxy or the CLI tries next (docs/design/clients.md#reaching-a-node). It does no I/O.
  *
  * A caller uses the node that it prefers for as long as that node answers. Otherwise it tries the address that failed least
  * recently, and all addresses that were neither listed nor ever reached share a single turn.

@@ -1,6 +1,6 @@
 /**
  * The place that the buffers for requests, replies and log entries pass when they are allocated. A server measures its
- * memory after every few MiB (docs/decisions/0176-clients-near-the-limit.md). A timer alone would be too late, because
+ * memory after every few MiB (docs/design/requests.md#near-the-memory-limit). A timer alone would be too late, because
  * one turn of the event loop can allocate hundreds of MiB.
  *
  * The count only decides when to measure, so it needn't be exact or complete. No replicated state depends on it.

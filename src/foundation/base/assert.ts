@@ -4,7 +4,7 @@
  * A failed assertion is always a bug. Operational errors (a full disk, a malformed frame, a lost peer) are return
  * values or `QuorateError`s instead. An `InvariantError` normally reaches the server's top-level handler, which logs it
  * and exits with code 70. The simulator reports the seed instead. If a shard's state machine throws one, the process
- * keeps running (docs/decisions/0073-apply-failures.md).
+ * keeps running (docs/design/raft.md#apply-failures).
  */
 
 export class InvariantError extends Error {

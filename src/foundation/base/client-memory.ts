@@ -1,5 +1,5 @@
 /**
- * One memory budget for everything that a node holds for its clients (docs/decisions/0132-client-memory.md).
+ * One memory budget for everything that a node holds for its clients (docs/design/requests.md#client-memory).
  *
  * Each consumer, such as a connection, reports its size to an account. While the total is above the limit, the front
  * ends apply backpressure. If that doesn't help, the largest consumers are evicted, except for those whose clients are

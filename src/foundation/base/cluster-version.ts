@@ -1,10 +1,10 @@
 /**
- * The cluster versions that this build supports (docs/decisions/0015-cluster-version.md). The cluster version
+ * The cluster versions that this build supports (docs/internals/formats.md#changing-a-format). The cluster version
  * determines what logs, snapshots and frames may contain. Any change in their meaning must raise `CLUSTER_VERSION_MAX`
  * by one. The old behavior must be kept until `CLUSTER_VERSION_MIN` is raised too.
  */
 
-/** The version of release 0.1.0. Earlier versions are rejected (docs/decisions/0123-frozen-formats.md). */
+/** The version of release 0.1.0. Earlier versions are rejected (docs/internals/formats.md#changing-a-format). */
 export const FIRST_CLUSTER_VERSION = 7;
 
 /** The version that follows release 0.1.0. Whatever that release would apply or read differently waits for it. */

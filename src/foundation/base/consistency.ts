@@ -1,4 +1,4 @@
-/** Read consistency levels (docs/decisions/0007-reads.md). The numbers match the public gRPC API. */
+/** Read consistency levels (docs/design/reads.md). The numbers match the public gRPC API. */
 export const Consistency = {
   /** The read sees every write acknowledged before it. The cluster's `reads` setting selects how that is ensured. */
   linearizable: 0,

@@ -1,5 +1,5 @@
 /**
- * Correlation IDs identify one request's log lines across all nodes (docs/decisions/0067-logs-of-requests.md). They are
+ * Correlation IDs identify one request's log lines across all nodes (docs/design/cluster.md#traces-and-logs). They are
  * W3C trace IDs.
  *
  * An ID isn't secret and proves nothing, because a client can send any ID.

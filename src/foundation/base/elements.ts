@@ -1,6 +1,6 @@
 /**
  * The portable form of a collection, used whenever a collection is copied
- * (docs/decisions/0075-large-values-in-copies.md). It is a sequence of elements, each consisting of a few byte strings.
+ * (docs/design/copies.md#large-values). It is a sequence of elements, each consisting of a few byte strings.
  * Numbers and stream IDs are decimal text.
  *
  *   list: value        set: member        zset: member, score

@@ -86,7 +86,7 @@ function slotOfKeyWithBrace(bytes: Uint8Array, start: number, open: number, end:
 
 /**
  * A shard that may have lost acknowledged writes starts a new history, and shows this by raising its Raft term into a
- * later block of this many terms (docs/decisions/0125-rewinds.md).
+ * later block of this many terms (docs/design/time.md#rewinds).
  */
 export const HISTORY_TERMS = 2 ** 20;
 
@@ -98,7 +98,7 @@ export function historyOfTerm(term: Term): number {
 // Limits on the terms, versions, indexes and IDs that a peer reports. These numbers are persisted and only increase, so
 // accepting one near the end of the range would leave no space for later ones. A node therefore rejects any number that
 // healthy peers couldn't have reached since it was last in contact with them. See
-// docs/decisions/0035-term-jumps.md.
+// docs/design/raft.md#implausible-numbers.
 
 /**
  * For terms and versions. An election takes at least one timeout, so a node that was down for a year has missed at most

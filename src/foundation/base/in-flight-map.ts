@@ -1,5 +1,5 @@
 /**
- * A long-lived map for short-lived entries, such as requests in flight (docs/decisions/0140-tail-latency.md).
+ * A long-lived map for short-lived entries, such as requests in flight (docs/design/requests.md#short-paths).
  *
  * V8 replaces a `Map`'s table after a few deletions, and doesn't clear the discarded one. Once a map is in the old
  * generation, all its tables are allocated there, and they keep deleted entries alive until the next full collection.

@@ -1,5 +1,5 @@
 /**
- * Key placements pin a database, the keys with a prefix, or one key to a slot (docs/decisions/0105-key-placement.md).
+ * Key placements pin a database, the keys with a prefix, or one key to a slot (docs/design/moving-keys.md#placements).
  * Nodes, shards and the SDK all use this module to find a key's slot.
  *
  *   table:  u8 count | (u8 database | string16 prefix | u16 slot | u8 flags | [u32 owner | u64 sinceMs])…
@@ -33,7 +33,7 @@ export interface PlacedKeys {
   readonly isExact?: boolean | undefined;
 }
 
-/** Why and when the cluster made a placement (docs/decisions/0136-automatic-placement.md). See `LinkedKeys`. */
+/** Why and when the cluster made a placement (docs/design/moving-keys.md#automatic-placement). See `LinkedKeys`. */
 export interface AutomaticPlacement {
   readonly isForSize: boolean;
   readonly owner: number;

@@ -1,5 +1,5 @@
 /**
- * Keeps large commands from blocking the event loop (docs/decisions/0098-raft-log.md#large-commands).
+ * Keeps large commands from blocking the event loop (docs/design/storage.md#large-values).
  *
  * The OS maps new memory when it is first written, which takes 1 to 2 ms per MiB, or ten times as long as a copy into
  * mapped memory. So a large command is shared instead of copied where possible, and otherwise its new buffer is written

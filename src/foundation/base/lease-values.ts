@@ -1,5 +1,5 @@
 /**
- * The values by which the server recognizes the SDK's leases (docs/decisions/0183-what-is-evictable.md). A lease is a
+ * The values by which the server recognizes the SDK's leases (docs/design/memory.md#what-is-evictable). A lease is a
  * key that a client holds for a limited time: a lock, a permit, a leadership, a running `idempotent` call, or the right
  * to load a value. It recognizes the results of `idempotent` calls in the same way. These functions affect the results of commands, so changing them needs a new cluster version.
  */
@@ -34,7 +34,7 @@ export function isLockValue(bytes: Uint8Array, start: number, end: number): bool
   return start + i === end || bytes[start + i] === SPACE;
 }
 
-/** Whether this is the placeholder that the SDK stores while it loads a value (docs/decisions/0119-sdk-values.md). */
+/** Whether this is the placeholder that the SDK stores while it loads a value (docs/design/clients.md#values). */
 export function isLoadLease(bytes: Uint8Array, start: number, end: number): boolean {
   return (
     end - start === 4 &&

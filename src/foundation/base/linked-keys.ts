@@ -1,5 +1,5 @@
 /**
- * A *link* describes keys that have to be in one shard (docs/decisions/0136-automatic-placement.md). It names prefixes
+ * A *link* describes keys that have to be in one shard (docs/design/moving-keys.md#automatic-placement). It names prefixes
  * where it can, because later requests of the same kind are likely to use other keys with those prefixes.
  *
  *   list:  u8 count | link…

@@ -1,4 +1,4 @@
-/** How close a server's resident memory is to its container's limit (docs/decisions/0165-memory-limit.md). */
+/** How close a server's resident memory is to its container's limit (docs/design/memory.md#the-containers-limit). */
 
 export const MemoryPressure = {
   none: 0,

@@ -31,7 +31,7 @@ export const LABELS_MAX = 8;
 
 /**
  * The prefix of the instance ID and cluster ID when a node runs with `--storage memory`
- * (docs/decisions/0061-storage-in-memory.md).
+ * (docs/design/storage.md#in-memory-storage).
  */
 export const IN_MEMORY_PREFIX = 'memory-';
 
@@ -42,7 +42,7 @@ export function isInMemory(id: string): boolean {
 
 /**
  * All processes of one server share a label with this prefix. Together they hold at most one replica of each group
- * (docs/decisions/0053-processes.md).
+ * (docs/design/cluster.md#processes).
  */
 export const MACHINE_LABEL = 'quorate.machine=';
 

@@ -1,6 +1,6 @@
 /**
  * Which keys a shard owns, and which it will own if the running slot migration commits
- * (docs/decisions/0110-slot-migration.md).
+ * (docs/design/moving-keys.md#slot-migrations).
  *
  *   ownership:  u64 epoch | keys | u8 next (0 none, 1 present, 2 resuming) | [keys]
  *   keys:       slots | placements (key-placements.ts)
@@ -86,7 +86,7 @@ export interface Ownership extends OwnedKeys {
    * Null if the shard isn't taking part in a slot migration.
    */
   readonly next: OwnedKeys | null;
-  /** The attempt builds on the keys that earlier attempts have copied (docs/decisions/0135-migration-slices.md). */
+  /** The attempt builds on the keys that earlier attempts have copied (docs/design/moving-keys.md#slices). */
   readonly isResuming?: true;
 }
 

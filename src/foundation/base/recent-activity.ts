@@ -1,4 +1,4 @@
-/** What a node's status tells `quorate doctor` about the recent past (docs/decisions/0172-diagnosis.md). */
+/** What a node's status tells `quorate doctor` about the recent past (docs/design/cluster.md#health). */
 import type { GroupId, NodeId } from './ids.js';
 
 /** A log write that takes longer than this is slow. It is a bound of `LATENCY_BUCKETS_SECONDS`. */

@@ -1,5 +1,5 @@
 /**
- * The list of the members that have no room for the default `work.memoryMax` (docs/decisions/0085-small-machines.md).
+ * The list of the members that have no room for the default `work.memoryMax` (docs/design/memory.md#small-machines).
  * It is stored as a cluster setting, such as `3:32 7:96`: each node's ID and its room in MiB, the smallest first.
  */
 import type { NodeId } from './ids.js';

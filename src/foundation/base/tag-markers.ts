@@ -1,6 +1,6 @@
 /**
  * The keys and values by which the server recognizes the markers of the SDK's tags
- * (docs/decisions/0183-what-is-evictable.md). This affects what is evicted, so changing it needs a new cluster version.
+ * (docs/design/memory.md#what-is-evictable). This affects what is evicted, so changing it needs a new cluster version.
  */
 import { encodeUtf8 } from './utf8.js';
 import { concatBytes } from './bytes.js';

@@ -1,5 +1,5 @@
 /**
- * Estimates how fast an amount grows (docs/decisions/0137-limit-forecasts.md). Splits use the plain rate, because they
+ * Estimates how fast an amount grows (docs/design/memory.md#limits-and-forecasts). Splits use the plain rate, because they
  * must react to a burst. Forecasts use the sustained rate, which ignores bursts and cycles.
  */
 import type { MonoMs } from './ids.js';

@@ -1,4 +1,4 @@
-/** The limits on one request's work that an operator can change (docs/decisions/0072-work-budget.md). */
+/** The limits on one request's work that an operator can change (docs/design/data.md#the-work-budget). */
 
 export interface WorkLimits {
   /** The steps that a request starts with. A step is one Lua instruction, or about 10 ns of other work. */

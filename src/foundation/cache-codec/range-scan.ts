@@ -1,5 +1,5 @@
 /**
- * Merges the shards' scan pages into one sequence of keys in byte order (docs/decisions/0156-range-scans.md). The SDK
+ * Merges the shards' scan pages into one sequence of keys in byte order (docs/design/data.md#range-scans). The SDK
  * and the HTTP API send its requests.
  *
  * Keys are held as strings with one character per byte, which are compact and sort in byte order. A *bound* is such a

@@ -1,4 +1,4 @@
-/** The bytes that the SDK stores for a value: bare text, or an envelope (docs/decisions/0119-sdk-values.md). */
+/** The bytes that the SDK stores for a value: bare text, or an envelope (docs/design/clients.md#values). */
 import { concatBytes, decodeExactUtf8, equalBytes } from '../base/index.js';
 import { MalformedMessage, WireReader } from '../base/protobuf/index.js';
 import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js';

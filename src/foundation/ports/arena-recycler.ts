@@ -1,4 +1,4 @@
-/** Takes care of the buffers that the tables no longer need (docs/decisions/0163-one-allocator.md). */
+/** Takes care of the buffers that the tables no longer need (docs/design/data.md#the-allocator). */
 
 /** A buffer of zeros, whose first `touchedBytes` take physical memory. */
 export interface DroppedArena {

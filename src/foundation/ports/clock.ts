@@ -19,7 +19,7 @@ export type CancelTimer = () => void;
 export interface Timers {
   /**
    * Runs `run` once, at least `delayMs` from now. A `periodic` timer may run after half of that time, so that the periodic
-   * work of an idle process shares a few wake-ups (docs/decisions/0168-idle-nodes.md).
+   * work of an idle process shares a few wake-ups (docs/design/requests.md#idle-nodes).
    */
   after(delayMs: number, run: () => void, kind?: 'periodic'): CancelTimer;
   /** Runs `run` once in the next event loop iteration, after pending input has been read. */

@@ -2,7 +2,7 @@
 
 export type Done = (error: Error | null) => void;
 
-/** The sizes of the log's parts (docs/decisions/0098-raft-log.md). */
+/** The sizes of the log's parts (docs/design/storage.md#the-log). */
 export interface LogSizes {
   /** The size of a new journal file. An existing journal keeps its file size and sector size. */
   readonly journalBytes: number;
@@ -141,7 +141,7 @@ export interface AuditFiles {
   append(file: AuditFileName, lines: readonly AuditLine[], done: Done): void;
 }
 
-// Storage for the cold tier, which holds items that were moved from memory to disk (docs/decisions/0059-cold-tier.md).
+// Storage for the cold tier, which holds items that were moved from memory to disk (docs/design/storage.md#cold-tier).
 // None of it is durable. Checkpoints and logs also contain the cold items, and the store is empty after every startup.
 
 /** A set of records keyed by number. All calls are synchronous, and a `get` sees every earlier `put`. */

@@ -1,4 +1,4 @@
-/** What code outside the adapters learns about DNS (docs/decisions/0175-name-resolution.md). */
+/** What code outside the adapters learns about DNS (docs/design/cluster.md#host-names). */
 
 /** `not_found` means that the name doesn't exist. With the other kinds, its last known addresses stay in use. */
 export type DnsProblemKind = 'not_found' | 'no_answer' | 'failed' | 'slow';

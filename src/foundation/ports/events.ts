@@ -1,4 +1,4 @@
-/** The kinds of cluster events, and the interface for recording them (docs/decisions/0064-events.md). */
+/** The kinds of cluster events, and the interface for recording them (docs/design/cluster.md#events). */
 import type { GroupId, NodeId } from '../base/index.js';
 
 export type EventSeverity = 'info' | 'warning' | 'error';

@@ -92,7 +92,7 @@ export interface Caller {
   readonly output?: CallerOutput;
 }
 
-/** The responses that a client hasn't read yet (docs/decisions/0029-replies-that-wait.md). */
+/** The responses that a client hasn't read yet (docs/design/requests.md#replies). */
 export interface CallerOutput {
   /** Their size as a fraction of the limit. It may be above 1. */
   readonly fillRatio: number;

@@ -25,7 +25,7 @@ export type LogComponent = (typeof LOG_COMPONENTS)[number];
 export type LogFields = Readonly<Record<string, unknown>>;
 
 /**
- * A component's `trace` level (docs/decisions/0067-logs-of-requests.md). Test `isOn` before building a line's fields, so
+ * A component's `trace` level (docs/design/cluster.md#traces-and-logs). Test `isOn` before building a line's fields, so
  * that a hot path does no other work while the level is off. Fields may hold numbers, names that the node has chosen, a
  * client's address and user, and `key`. They never hold other bytes that a client sent, or an error message.
  */

@@ -17,7 +17,7 @@ export const PEER_CHANNELS: readonly PeerChannel[] = ['raft', 'forward', 'bulk']
 
 /**
  * Frames larger than this aren't copied. The sender must never modify such a frame, and the receiver may keep it
- * (docs/decisions/0098-raft-log.md#large-values).
+ * (docs/design/storage.md#large-values).
  */
 export const COPIED_FRAME_BYTES_MAX = COPIED_BYTES_MAX;
 
@@ -98,7 +98,7 @@ export interface PeerNetwork {
 
 /**
  * Whether a node's cluster secret is still a proposal, or the one that the members have agreed on
- * (docs/decisions/0046-cluster-secret.md). A stage's number on the wire depends on its position in this list.
+ * (docs/design/security.md#node-authentication). A stage's number on the wire depends on its position in this list.
  */
 export const SECRET_STAGES = ['proposed', 'agreed'] as const;
 export type SecretStage = (typeof SECRET_STAGES)[number];

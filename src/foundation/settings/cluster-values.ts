@@ -88,7 +88,7 @@ export function wantsKeyspaceEvents(events: string, eventClass: string): boolean
 // ---- read-only ------------------------------------------------------------------------------------------------------
 //
 // The value of the `readOnly` cluster setting: the reason why clients can't write, and optionally a token. The token
-// identifies the only program that may still write, such as a restore (docs/decisions/0057-read-only-cluster.md). The
+// identifies the only program that may still write, such as a restore (docs/design/copies.md#read-only-clusters). The
 // reason and the token share one setting, so that they change atomically.
 //
 //   REASON    or    REASON [writer TOKEN]

@@ -1,6 +1,6 @@
 /**
  * The cluster settings and prefix rules that a node's flags, environment or settings file can declare. They apply only to
- * a cluster that the node helps to create (docs/decisions/0184-declared-caches.md).
+ * a cluster that the node helps to create (docs/design/storage.md#in-memory-storage).
  */
 import {
   clusterSettingText,

@@ -1,4 +1,4 @@
-/** Matches the cluster setting `leader.zones` with the nodes' labels (docs/decisions/0186-leader-zones.md). */
+/** Matches the cluster setting `leader.zones` with the nodes' labels (docs/design/cluster.md#leaders). */
 import { zoneOf, type NodeId } from '../base/index.js';
 import { clusterSettingsOf, type SettingsState } from './cluster-settings.js';
 

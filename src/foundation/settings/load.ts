@@ -442,7 +442,7 @@ function checkCombinations(settings: NodeSettings): string[] {
 
 /**
  * Warns if `limits.valueBytesMax` is above its default. A node processes one large value at a time, and a
- * shard's later entries wait for it (docs/decisions/0098-raft-log.md#large-values).
+ * shard's later entries wait for it (docs/design/storage.md#large-values).
  */
 function warnAboutLargeValues({ limits }: NodeSettings): string[] {
   const usual = nodeSettingsSchema.parse({}).limits.valueBytesMax;

@@ -5,7 +5,7 @@ import type { NodeSettings } from './schema.js';
 // ---- memory plan ----------------------------------------------------------------------------------------------------
 //
 // Divides up the memory that a node may use in addition to its shards' hash tables, so that the process stays below
-// `memory.max` x 1.15 + 256 MiB (docs/decisions/0011-budgets.md). The program itself needs about 120 MiB of the
+// `memory.max` x 1.15 + 256 MiB (docs/design/memory.md#admission). The program itself needs about 120 MiB of the
 // 256 MiB. Half of the remaining 136 MiB is divided up here, and the other half is left for untracked memory: frames,
 // batches and garbage.
 //
@@ -155,7 +155,7 @@ function powerBelow(value: number): number {
 // ---- machine memory -------------------------------------------------------------------------------------------------
 //
 // Fits a node into the memory of its machine or container, by computing the default `memory.max` and checking the
-// minimum that a node needs (docs/decisions/0085-small-machines.md). `availableBytes` is always the memory for one
+// minimum that a node needs (docs/design/memory.md#small-machines). `availableBytes` is always the memory for one
 // process.
 
 /** What a process needs regardless of its data. */
@@ -237,7 +237,7 @@ export function residentBytesBound(
 }
 
 /**
- * Above this use, a server collects garbage and disconnects clients (docs/decisions/0176-clients-near-the-limit.md).
+ * Above this use, a server collects garbage and disconnects clients (docs/design/requests.md#near-the-memory-limit).
  * The rest of the limit is for what each process allocates before that takes effect.
  */
 export function clientCeilingBytes(limitBytes: number, processes: number): number {

@@ -1,6 +1,6 @@
 /**
  * The node settings that a cluster setting of the same name overrides at run time
- * (docs/decisions/0155-settings-at-run-time.md). None of them affects how a log entry is applied.
+ * (docs/design/cluster.md#settings). None of them affects how a log entry is applied.
  */
 import { SETTINGS, type SettingName } from './names.js';
 import type { NodeSettings } from './schema.js';

@@ -1,6 +1,6 @@
 /**
  * Pure functions that derive each process's settings for a server with `--processes`
- * (docs/decisions/0053-processes.md).
+ * (docs/design/cluster.md#processes).
  */
 import { LABELS_MAX, MACHINE_LABEL } from '../base/index.js';
 import { joinAddress, splitAddress } from './addresses.js';

@@ -119,7 +119,7 @@ export const nodeSettingsSchema = z.strictObject({
   peer: addressSchema.default('127.0.0.1:7650'),
   resp: respSchema,
   http: addressSchema.default('127.0.0.1:7700'),
-  /** Which clients can use the HTTP API and the console (docs/decisions/0062-http-api.md). */
+  /** Which clients can use the HTTP API and the console (docs/design/clients.md#http). */
   httpApi: z.enum(['local', 'on', 'off']).default('local'),
   /** Additional comma-separated host names through which clients without a password can reach the HTTP API. */
   httpHosts: z.string().default(''),

@@ -1,5 +1,5 @@
 /**
- * What becomes of a flag that the last start had and this one doesn't (docs/decisions/0155-settings-at-run-time.md).
+ * What becomes of a flag that the last start had and this one doesn't (docs/design/cluster.md#settings).
  * A setting that isn't listed here returns to its default, so a new setting can't stay in effect by accident.
  */
 import { isLoopback, splitAddress } from './addresses.js';

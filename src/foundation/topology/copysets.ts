@@ -1,6 +1,6 @@
 /**
  * Keeps track of which nodes hold replicas of the same shards, so that placement can reuse those sets of nodes, called
- * copysets (docs/decisions/0173-copysets.md).
+ * copysets (docs/design/cluster.md#replica-placement).
  */
 import type { NodeFilter } from './transfer-graph.js';
 

@@ -1,5 +1,5 @@
 /**
- * Finds the next change that spreads load more evenly over the nodes (docs/decisions/0114-balancing.md). A shard's load
+ * Finds the next change that spreads load more evenly over the nodes (docs/design/moving-keys.md#balancing). A shard's load
  * counts toward the node that leads it. A node's *level* is its load divided by its fair share, so 1 is perfectly even.
  *
  * Imbalance is measured by multiplying each node's load by its level, and summing over all nodes. Every change lowers

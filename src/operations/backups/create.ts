@@ -1,5 +1,5 @@
 /**
- * Creates one backup, records it in the cluster, and removes old backups (docs/decisions/0055-backups.md). A backup
+ * Creates one backup, records it in the cluster, and removes old backups (docs/design/copies.md). A backup
  * captures a *cut*, which is a consistent point across all shards. An *archive* is a backup that keeps adding cuts.
  */
 import { QuorateError } from '../../foundation/base/errors/index.js';

@@ -1,7 +1,7 @@
 /**
  * A cut is a consistent point in time that can be restored, and a target is a location that stores backups. This file
  * works out which cuts a target has, which one the user means, and which files that cut needs
- * (docs/decisions/0118-archive.md).
+ * (docs/design/copies.md#backups-and-the-archive).
  */
 import { QuorateError } from '../../foundation/base/errors/index.js';
 import { mapConcurrently } from '../cluster.js';

@@ -1,5 +1,5 @@
 /**
- * The cluster's record of an unfinished restore (docs/decisions/0056-restores.md). Only one run of `quorate restore`
+ * The cluster's record of an unfinished restore (docs/design/copies.md#restores). Only one run of `quorate restore`
  * owns the record at a time.
  */
 import { QuorateError } from '../../foundation/base/errors/index.js';

@@ -1,6 +1,6 @@
 /**
  * Rebuilds one shard from its backup files, using the same state machine as the nodes, and reads its keys
- * (docs/decisions/0055-backups.md).
+ * (docs/design/copies.md).
  */
 import {
   appendCommand,
@@ -88,7 +88,7 @@ export async function readShard(
       throw corrupt(name, `has files that don't reproduce the state that shard ${shard.id} had at the cut`);
     }
     await finishTransactions(shard, kv, pause);
-    // A restored cluster has no node that could confirm the delivery of these pops (docs/decisions/0126-state-in-copies.md).
+    // A restored cluster has no node that could confirm the delivery of these pops (docs/design/copies.md#what-copies-keep).
     for (const undoing = kv.undoUnacknowledgedPops(); undoing.next().done !== true;) await pause();
     await visitKeys(kv, visitor);
   } finally {

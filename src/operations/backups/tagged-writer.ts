@@ -1,4 +1,4 @@
-/** Restores the SDK's tagged values into a cluster that is serving clients (docs/decisions/0056-restores.md#tagged-values). */
+/** Restores the SDK's tagged values into a cluster that is serving clients (docs/design/copies.md#tagged-values). */
 import { copyBytes } from '../../foundation/base/index.js';
 import { writeWithCurrentTags, type CacheClient, type CopiedValue } from '../../client/index.js';
 import { KeyRecordKind } from '../../replication/codec/index.js';

@@ -1,6 +1,6 @@
 /**
  * A backup that exists only while an export converts it, because its cut is one consistent moment of the cluster
- * (docs/decisions/0151-assess-and-rdb-export.md).
+ * (docs/design/copies.md#exports).
  */
 import { randomUUID } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';

@@ -1,7 +1,7 @@
 /**
  * The claim that `quorate import` or `quorate follow` holds on the cluster that it copies data into. The claim decides
  * whether the copy is allowed, makes the cluster read-only for everyone else, and detects when it has been revoked
- * (docs/decisions/0058-import-and-follow.md).
+ * (docs/design/copies.md#following-a-source).
  *
  * The command stores a random writer token in the `readOnly` setting, and only writes with that token are applied. The
  * claim is revoked when another command stores its own token, or when the cluster is promoted (made writable again).

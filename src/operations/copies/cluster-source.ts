@@ -48,7 +48,7 @@ interface OpenCopies {
 export class ClusterSource implements Source {
   readonly name: string;
   /**
-   * The cluster's ID, and then `SHARD.HISTORY` for each shard that has lost writes (docs/decisions/0125-rewinds.md), or
+   * The cluster's ID, and then `SHARD.HISTORY` for each shard that has lost writes (docs/design/time.md#rewinds), or
    * `SHARD.?` for one that has had no known leader since the first contact. Its first known history is accepted. With more
    * than about 150 rewound shards, the text doesn't fit in the setting, and a restarted follower stops needlessly.
    */

@@ -1,5 +1,5 @@
 /**
- * Checks that a cluster has kept the keys that a copy wrote to it (docs/decisions/0058-import-and-follow.md#promotion).
+ * Checks that a cluster has kept the keys that a copy wrote to it (docs/design/copies.md#promotion).
  */
 import {
   elementsOfPiece,

@@ -1,4 +1,4 @@
-/** Imports a file's tagged values, and keeps the tags of a cluster whose other keys stay (docs/decisions/0056-restores.md#tagged-values). */
+/** Imports a file's tagged values, and keeps the tags of a cluster whose other keys stay (docs/design/copies.md#tagged-values). */
 import { writeWithCurrentTags, type CacheClient } from '../../client/index.js';
 import { CopiedTags, isMarker, isTagged } from '../copied-tags.js';
 import type { Selection } from './claim.js';

@@ -1,5 +1,5 @@
 /**
- * Keeps a target in sync with a source that keeps changing (docs/decisions/0058-import-and-follow.md).
+ * Keeps a target in sync with a source that keeps changing (docs/design/copies.md#following-a-source).
  *
  * The mirror works in rounds. The source reports which keys have changed, and each round reads their current values and
  * writes them to the target. Each read and its write finish before the next read starts, so an older value never

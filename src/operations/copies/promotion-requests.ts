@@ -1,5 +1,5 @@
 /**
- * The follower's side of a promotion (docs/decisions/0058-import-and-follow.md#promotion). All times are the follower's
+ * The follower's side of a promotion (docs/design/copies.md#promotion). All times are the follower's
  * own, so the clock of the machine that runs `promote` doesn't matter.
  */
 import type { AdminClient } from '../cluster.js';

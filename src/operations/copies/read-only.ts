@@ -1,5 +1,5 @@
 /**
- * Makes a cluster read-only, and writable again (docs/decisions/0057-read-only-cluster.md). A read-only cluster may
+ * Makes a cluster read-only, and writable again (docs/design/copies.md#read-only-clusters). A read-only cluster may
  * still have one writer: the CLI command that is copying data into it, such as `quorate follow`. Each change is a
  * compare-and-set on the `readOnly` setting, so two commands never silently undo each other's change.
  */
@@ -76,7 +76,7 @@ export async function setCopiedUpTo(admin: AdminClient, timeMs: number): Promise
 
 /**
  * The notes that `quorate follow` and `quorate promote` store in the cluster
- * (docs/decisions/0058-import-and-follow.md#promotion).
+ * (docs/design/copies.md#promotion).
  */
 type CopyNote = 'problems' | 'check' | 'followed' | 'history';
 

@@ -207,7 +207,7 @@ function* checkSettings(settings: Facts['settings']): Iterable<Finding> {
 /**
  * Checks that the nodes agree on one coordinator. If two nodes both lead the meta group, each acknowledges settings
  * and plans that the other never sees. That happens when `quorate recover-meta` was run on both
- * (docs/decisions/0018-lost-majority.md).
+ * (docs/design/cluster.md#lost-majorities).
  */
 export function findCoordinators({ clusterId, nodes }: Facts): Finding[] {
   const reportedBy = new Map<NodeId, NodeId[]>();

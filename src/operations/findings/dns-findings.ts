@@ -1,4 +1,4 @@
-/** The finding about slow or failing DNS (docs/decisions/0175-name-resolution.md). */
+/** The finding about slow or failing DNS (docs/design/cluster.md#host-names). */
 import type { DnsProblem } from '../../foundation/ports/index.js';
 import { dnsProblemIn } from '../cluster.js';
 import { membersKnownTo } from '../node-status.js';

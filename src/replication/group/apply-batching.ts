@@ -1,6 +1,6 @@
 /**
  * Lets a follower apply small entries in batches. This uses much less CPU than applying them one by one, because the
- * code and the shard's hash table stay in the CPU cache (docs/decisions/0101-fewer-rounds.md). No entry is delayed
+ * code and the shard's hash table stay in the CPU cache (docs/design/requests.md#short-paths). No entry is delayed
  * beyond the next tick. Larger batches, up to a whole tick's entries, showed no gain.
  */
 import type { LogIndex } from '../../foundation/base/index.js';

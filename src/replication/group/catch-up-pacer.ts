@@ -1,5 +1,5 @@
 /**
- * Keeps a node within its memory while its replicas catch up (docs/decisions/0181-memory-shares.md). A shard's budget grows only
+ * Keeps a node within its memory while its replicas catch up (docs/design/memory.md#shares). A shard's budget grows only
  * after another's has shrunk, but a node that was away applies the two logs in any order. So while the node is over its limit, a
  * follower grows by only one step per second, and the shards that shrink get ahead. It never stops, because they may have no leader.
  */

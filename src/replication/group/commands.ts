@@ -32,7 +32,7 @@ export const CommandFlag = {
   readInLog: 0x10,
   /** The connection has reads pending on the shard, and this command must not be applied until they are answered. */
   afterReads: 0x20,
-  /** A read that has to follow its connection's earlier reads only if they share a key (docs/decisions/0178-independent-reads.md). */
+  /** A read that has to follow its connection's earlier reads only if they share a key (docs/design/requests.md#independent-reads). */
   independent: 0x40,
   /**
    * Marks a blocking command whose client hasn't been woken, and so goes after the clients that wait for its keys. Its

@@ -303,7 +303,7 @@ const OTHER_HOMES_MAX = 16;
  * A replica's view of its group's membership. Maps members to nodes and activates committed configurations.
  *
  * A committed configuration is also written to the log store as a separate record, and takes effect only after that
- * record is durable (docs/decisions/0005-membership.md). No later entry is applied until then, so each membership
+ * record is durable (docs/design/raft.md#membership-changes). No later entry is applied until then, so each membership
  * change costs one fsync.
  */
 export class Membership {

@@ -1,6 +1,6 @@
 /**
  * Two checks that use the leader's messages to detect that acknowledged entries were lost. A replica that fails either
- * check can no longer be trusted and is replaced (docs/decisions/0034-without-fsync.md).
+ * check can no longer be trusted and is replaced (docs/design/storage.md#writes-without-fsync).
  */
 import type { ReplicaId, Term } from '../../foundation/base/index.js';
 import type { Message, Raft, StepVerdict } from '../raft/index.js';

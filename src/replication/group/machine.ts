@@ -83,7 +83,7 @@ export const NO_SIZE: StateSize = {
   mustWaitForDisk: () => false,
 };
 
-/** The place in the log where applying threw an exception (docs/decisions/0073-apply-failures.md). */
+/** The place in the log where applying threw an exception (docs/design/raft.md#apply-failures). */
 export interface Halt {
   readonly index: LogIndex;
   readonly term: Term;

@@ -1,5 +1,5 @@
 /**
- * The per-replica part of quiescence (docs/decisions/0006-quiescence.md). It determines when the replica is idle, so
+ * The per-replica part of quiescence (docs/design/raft.md#idle-groups). It determines when the replica is idle, so
  * that the Raft core can quiesce the group, and it wakes a quiesced leader when items expire.
  *
  * The per-node part is `HostQuiescence` (replication/host/quiescence.ts). It stops ticking quiesced replicas, monitors

@@ -1,4 +1,4 @@
-/** Keeps this node from leading while its own wall clock is wrong (docs/decisions/0038-wrong-clocks.md). */
+/** Keeps this node from leading while its own wall clock is wrong (docs/design/time.md). */
 import {
   CLOCK_OFFSET_MAX_MS,
   TimeSource,

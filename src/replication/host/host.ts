@@ -415,7 +415,7 @@ export class Host implements ShardHost {
   // ---- leadership eligibility ----------------------------------------------------------------------------------
 
   /**
-   * Whether this node is rejecting client writes for lack of disk space, or recently was (docs/internals/spec.md, S6).
+   * Whether this node is rejecting client writes for lack of disk space, or recently was (docs/design/guarantees.md, S6).
    */
   get isLowOnDisk(): boolean {
     return this.diskStatus.isShort();

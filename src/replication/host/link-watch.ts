@@ -1,5 +1,5 @@
 /**
- * Measures the links from other nodes, for `quorate doctor` (docs/decisions/0172-diagnosis.md). It sends nothing, and
+ * Measures the links from other nodes, for `quorate doctor` (docs/design/cluster.md#health). It sends nothing, and
  * only compares the time in each Raft frame's header with the time of its arrival.
  */
 import {

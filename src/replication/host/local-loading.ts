@@ -1,4 +1,4 @@
-/** Tracks the replicas that read their checkpoint or replay their log (docs/decisions/0166-restarts.md). */
+/** Tracks the replicas that read their checkpoint or replay their log (docs/design/storage.md#restarts). */
 import type { GroupId, LoadProgress, LogIndex, MonoMs } from '../../foundation/base/index.js';
 import type { Replica } from '../group/index.js';
 import type { Clock } from '../../foundation/ports/index.js';

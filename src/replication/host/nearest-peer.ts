@@ -1,6 +1,6 @@
 /**
  * Finds the node that acknowledges a group's read rounds fastest, so that a busy leader can send rounds only to that node
- * (docs/decisions/0101-fewer-rounds.md). In a read round, a leader confirms that it still leads before it serves reads.
+ * (docs/design/requests.md#short-paths). In a read round, a leader confirms that it still leads before it serves reads.
  *
  * Each tick of the Raft timer starts a race: the tick's first round goes to all voters, and the first node to respond
  * is used for the rest of the tick. A node that slows down or fails is therefore dropped within one tick. Groups that

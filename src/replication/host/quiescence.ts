@@ -1,5 +1,5 @@
 /**
- * The per-node part of quiescence (docs/decisions/0006-quiescence.md). A quiesced group sends no heartbeats and gets no
+ * The per-node part of quiescence (docs/design/raft.md#idle-groups). A quiesced group sends no heartbeats and gets no
  * ticks, so its replicas can't detect a node failure. The host monitors the other nodes on behalf of all quiesced
  * groups, and wakes the affected groups when a node goes down, comes back, or stops leading them.
  *
@@ -194,7 +194,7 @@ interface Peer {
 }
 
 /**
- * Tracks which nodes are up, based on the Raft frames that they send (docs/decisions/0006-quiescence.md). Each node is
+ * Tracks which nodes are up, based on the Raft frames that they send (docs/design/raft.md#idle-groups). Each node is
  * thus monitored once instead of once per group. This class only collects events for the host's next turn, and makes no
  * decisions about groups.
  *

@@ -20,7 +20,7 @@
  * - A turn stops proposing once it has reached `PROPOSED_BYTES_MAX`. Once it has spent `APPLY_MS_MAX` applying entries,
  *   it applies at most one more entry per replica. The rest waits for the next turn.
  * - Only dirty replicas are visited, and quiesced replicas aren't ticked.
- * - While nothing needs ticks, one *long tick* stands for several (docs/decisions/0168-idle-nodes.md).
+ * - While nothing needs ticks, one *long tick* stands for several (docs/design/requests.md#idle-nodes).
  */
 import {
   appended,

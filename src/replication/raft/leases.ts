@@ -1,5 +1,5 @@
 /**
- * Read leases, which let a replica serve linearizable reads without any message (docs/decisions/0187-local-reads.md).
+ * Read leases, which let a replica serve linearizable reads without any message (docs/design/reads.md#linearizable-reads).
  *
  *   voter's promise   |------------------------------------|   it elects no other leader
  *   leader's lease   |--------------------------------|        a quorum has promised

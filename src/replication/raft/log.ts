@@ -39,7 +39,7 @@ export function totalBytes(entries: readonly Entry[]): number {
 
 /**
  * An entry or message above this size is slow to copy, send and write, so it is handled specially
- * (docs/decisions/0098-raft-log.md#large-values).
+ * (docs/design/storage.md#large-values).
  */
 export const SMALL_ENTRIES_BYTES_MAX = 128 * 1024;
 

@@ -1,5 +1,5 @@
 /**
- * Quiescence: an idle group stops ticking and sending heartbeats (docs/decisions/0006-quiescence.md).
+ * Quiescence: an idle group stops ticking and sending heartbeats (docs/design/raft.md#idle-groups).
  *
  *               idle for `quiesceTicks`        all followers agreed or are down
  *   awake ----------------------------> offering ------------------------> quiesced   (leader)

@@ -1,6 +1,6 @@
 /**
  * Membership changes: how the leader proposes a change, and what each replica does when the new configuration takes
- * effect. See docs/decisions/0005-membership.md for the rules and their rationale.
+ * effect. See docs/design/raft.md#membership-changes for the rules and their rationale.
  *
  *   proposeChange -> entry -> committed -> applyConfiguration -> (if joint, the leader proposes leaving it) -> ...
  */

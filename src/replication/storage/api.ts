@@ -28,7 +28,7 @@ export interface RecoveredGroup extends Omit<RaftInitial, 'appliedIndex'> {
   readonly logBytes: number;
 }
 
-/** The replica that replaces a local replica after its group lost quorum (docs/decisions/0018-lost-majority.md). */
+/** The replica that replaces a local replica after its group lost quorum (docs/design/cluster.md#lost-majorities). */
 export interface Successor {
   readonly replica: ReplicaId;
   readonly configuration: Configuration;
@@ -116,7 +116,7 @@ export interface LogStore {
   /** The groups that have a log on this node. */
   readonly groups: readonly GroupId[];
   /**
-   * Removes the entries that shards have dropped so far from the log's files (docs/decisions/0153-erasure.md). The first
+   * Removes the entries that shards have dropped so far from the log's files (docs/design/security.md#erasure). The first
    * purge also replaces all generations from before the restart. The caller must keep flushing in the meantime. Only one
    * call may be in flight.
    */

@@ -1,4 +1,4 @@
-/** Authentication, authorization and the audit trail (docs/decisions/0045-users.md). */
+/** Authentication, authorization and the audit trail (docs/design/security.md#users). */
 export { AccessControl, credentialsOf, type Credentials, type LoginRejection } from './access-control.js';
 export type { Denial } from './acl-log.js';
 export { ACTIONS } from './actions.js';

@@ -1,6 +1,6 @@
 /**
  * The most recent delete requests that clients sent to this node, for `quorate explain`
- * (docs/decisions/0050-who-deleted.md). They are kept in a ring buffer that grows to a fixed size. After that, adding
+ * (docs/design/cluster.md#who-deleted-a-key). They are kept in a ring buffer that grows to a fixed size. After that, adding
  * a request allocates nothing.
  *
  * A request is added when it is admitted, so this class doesn't know whether it actually deleted anything.

@@ -1,6 +1,6 @@
 /**
  * Adds automatic placements for waiting requests and before splits, and removes unused ones
- * (docs/decisions/0136-automatic-placement.md). It acts only on the coordinator. Nothing here is replicated: a node that needs
+ * (docs/design/moving-keys.md#automatic-placement). It acts only on the coordinator. Nothing here is replicated: a node that needs
  * a placement keeps asking for it.
  *
  *   placementRequest:  link (foundation/base/linked-keys.ts)        reply:  string16 rejection, which is empty if there is none

@@ -1,5 +1,5 @@
 /**
- * Runs the coordinator (docs/decisions/0016-coordinator.md) on this node. It provides the meta group's state, proposes
+ * Runs the coordinator (docs/design/cluster.md#the-coordinator) on this node. It provides the meta group's state, proposes
  * the coordinator's commands to the meta group, and delivers its orders to the other groups' leaders. The coordinator
  * is idle while another node leads the meta group.
  */

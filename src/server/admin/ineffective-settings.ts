@@ -1,6 +1,6 @@
 /**
  * Finds the cluster settings that have no effect on this node. They aren't rejected, because they may apply to other
- * nodes, or after a restart (docs/decisions/0155-settings-at-run-time.md).
+ * nodes, or after a restart (docs/design/cluster.md#settings).
  */
 import { describeByteSize } from '../../foundation/base/units/index.js';
 import type { MemberContext, NodeService } from '../../cluster/membership/index.js';

@@ -1,5 +1,5 @@
 /**
- * Executes the coordinator's orders (docs/decisions/0016-coordinator.md) for the groups that this node leads.
+ * Executes the coordinator's orders (docs/design/cluster.md#the-coordinator) for the groups that this node leads.
  *
  * Each order carries the coordinator's term. This node persists a new term before it executes that term's first order,
  * and rejects orders with lower terms, so a deposed coordinator can't change anything.
@@ -178,7 +178,7 @@ export class Orders {
    * Promotes learners and removes replicas in one change.
    *
    * A learner that has halted (its state machine threw) still acknowledges entries, so it looks healthy
-   * (docs/decisions/0073-apply-failures.md). Promoting it is harmless only if it can be rebuilt from a healthy replica
+   * (docs/design/raft.md#apply-failures). Promoting it is harmless only if it can be rebuilt from a healthy replica
    * afterward. For that, this leader must stay in the group, and the group must have at least three voters. If a change
    * replaces some of a shard's replicas and doesn't meet both conditions, each learner must first prove that it applies
    * the log.
@@ -387,7 +387,7 @@ export function problemOfTerm({ coordinatorTerm }: OrderRequest, known: Term): s
 /**
  * Returns null if the order's replica ids and configuration version are plausible next values for the group. These
  * numbers only increase, so accepting a huge one could make the group run out of them.
- * The limits are explained in docs/decisions/0035-term-jumps.md.
+ * The limits are explained in docs/design/raft.md#implausible-numbers.
  */
 export function problemOfNumbers(
   { add, expectedVersion }: OrderRequest,

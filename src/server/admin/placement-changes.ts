@@ -1,8 +1,8 @@
 /**
  * Adds and removes placements, which keep all keys of a prefix or database in one shard
- * (docs/decisions/0105-key-placement.md). The changes run on the meta group's leader. A new placement goes to the shard
+ * (docs/design/moving-keys.md#placements). The changes run on the meta group's leader. A new placement goes to the shard
  * that already has the most of its keys. A slot migration then moves the remaining keys
- * (docs/decisions/0110-slot-migration.md), and the call waits for it.
+ * (docs/design/moving-keys.md#slot-migrations), and the call waits for it.
  */
 import {
   ByteReader,

@@ -1,5 +1,5 @@
 /**
- * Finds the groups that would lose their quorum if a node stopped (docs/decisions/0019-graceful-shutdown.md). It
+ * Finds the groups that would lose their quorum if a node stopped (docs/design/cluster.md#shutdown). It
  * queries the nodes directly, so it works without a coordinator. Used by `quorate node can-stop` and by graceful
  * shutdown.
  */

@@ -1,6 +1,6 @@
 /**
  * Handles `transfer` calls, with which an administrator moves a group's leadership to another node
- * (docs/decisions/0186-leader-zones.md).
+ * (docs/design/cluster.md#leaders).
  */
 import { META_GROUP, type GroupId, type NodeId } from '../../foundation/base/index.js';
 import type { Replica } from '../../replication/group/index.js';

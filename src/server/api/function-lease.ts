@@ -1,6 +1,6 @@
 /**
  * Ensures that no node uses outdated function libraries after a change has been acknowledged
- * (docs/decisions/0146-functions.md). A node may use its copy for `LEASE_MS` after it starts a linearizable read of the
+ * (docs/design/data.md#functions). A node may use its copy for `LEASE_MS` after it starts a linearizable read of the
  * meta group. A change is acknowledged once every node has heard of it, or their leases have expired.
  *
  *   functionsChanged   u64 map version of the change      (the reply is empty)

@@ -1,5 +1,5 @@
 /**
- * Reads and changes the cluster's function libraries (docs/decisions/0146-functions.md). A change writes a whole new
+ * Reads and changes the cluster's function libraries (docs/design/data.md#functions). A change writes a whole new
  * table to the meta group, and is retried if another change got there first. Each node runs one change at a time.
  */
 import { EMPTY_BYTES, encodeUtf8, equalBytes, hashBytes } from '../../foundation/base/index.js';

@@ -267,7 +267,7 @@ interface Lease {
 
 /**
  * Tracks which shards store which scripts, so that commands can carry a digest instead of the text
- * (docs/decisions/0041-scripts.md).
+ * (docs/design/data.md#scripts).
  *
  * The second time that a script is used on a shard, this node asks the shard to store it. Once the shard has confirmed,
  * the node omits the text for `TRUSTED_MS`, which is much shorter than the shard keeps the script. While the script is

@@ -1,5 +1,5 @@
 /**
- * Tells a long request from an outage (docs/decisions/0131-waiting-for-long-requests.md). A shard is *busy* while its
+ * Tells a long request from an outage (docs/design/requests.md#deadlines). A shard is *busy* while its
  * leader is in the middle of a long request. The leader announces that, and so does the coordinator of each transaction
  * that is waiting for a busy shard or a long reply. Both announcements expire unless they are repeated. A long
  * read at a follower makes the shard busy only for that node, and isn't announced.

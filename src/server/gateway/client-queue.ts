@@ -1,5 +1,5 @@
 /**
- * One client's pending requests, in order (docs/decisions/0001-order-and-batching.md).
+ * One client's pending requests, in order (docs/design/requests.md#order).
  *
  * A request normally goes straight to its shard's route, and the queue only counts it. The queue *holds* a request that
  * has to wait for the client's earlier requests or for a shard: one whose keys are moving, a cross-shard transaction, or one

@@ -1,5 +1,5 @@
 /**
- * This node's access to the cluster's event log (docs/decisions/0064-events.md): it queues events, sends them to the
+ * This node's access to the cluster's event log (docs/design/cluster.md#events): it queues events, sends them to the
  * meta group, and reads them back.
  */
 import { CLUSTER_VERSION_8, META_GROUP, type MonoMs, type NodeId } from '../../foundation/base/index.js';

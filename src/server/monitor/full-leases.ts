@@ -1,6 +1,6 @@
 /**
  * Finds the shards led by this node that would reject the next lease or `idempotent` call, because leases or results
- * have reached their limit in a cache (docs/decisions/0183-what-is-evictable.md).
+ * have reached their limit in a cache (docs/design/memory.md#what-is-evictable).
  */
 import { hasSlots, LEASE_VALUE_BYTES_MAX } from '../../foundation/base/index.js';
 import type { Memory } from '../../cluster/replicas/index.js';

@@ -1,6 +1,6 @@
 /**
  * Finds the shards on this node that would reject the next write for lack of memory, whether or not a client is writing
- * (docs/decisions/0177-one-verdict.md). Followers count too, because a shard's smallest node limits it.
+ * (docs/design/cluster.md#health). Followers count too, because a shard's smallest node limits it.
  */
 import { hasSlots, type MonoMs } from '../../foundation/base/index.js';
 import { chargeBytesMax, obtainableShareOf, type NodeLimits } from '../../cluster/coordinator/index.js';

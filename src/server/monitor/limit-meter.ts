@@ -1,6 +1,6 @@
 /**
  * Measures how close this node is to each limit at which it would reject writes, and how fast it is getting closer
- * (docs/decisions/0137-limit-forecasts.md). Followers measure too, so that a leader change loses no history.
+ * (docs/design/memory.md#limits-and-forecasts). Followers measure too, so that a leader change loses no history.
  *
  * A slot's size comes from a sample of keys, because exact counters would add work to every write. A sample would miss one
  * long list among many small keys, so collections of 1 MiB or more are counted exactly. Metrics and events name a slot but

@@ -1,4 +1,4 @@
-/** Judges whether a memory limit leaves room for the next write, whose size nobody knows (docs/decisions/0177-one-verdict.md). */
+/** Judges whether a memory limit leaves room for the next write, whose size nobody knows (docs/design/cluster.md#health). */
 import type { Kv } from '../../shard/kv/index.js';
 import { chargeOf, chargeOfItem, Item } from '../../shard/store/index.js';
 

@@ -1,5 +1,5 @@
 /**
- * Estimates hit rate and memory use by key prefix (docs/decisions/0120-prefix-statistics.md). Read counts come from the
+ * Estimates hit rate and memory use by key prefix (docs/design/cluster.md#key-sampling). Read counts come from the
  * key sampler. Memory use is estimated on demand, by sampling the keys of one replica of each shard. Commands do no
  * extra work for either.
  *

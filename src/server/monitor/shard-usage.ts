@@ -1,6 +1,6 @@
 /**
  * Measures each shard that this node leads: its load, its size, and the slot at which a split would halve it. The
- * results are used for balancing and for advice to the operator (docs/decisions/0114-balancing.md). Load comes from the
+ * results are used for balancing and for advice to the operator (docs/design/moving-keys.md#balancing). Load comes from the
  * key sampler, so measuring it adds no work to commands.
  */
 import {

@@ -1,6 +1,6 @@
 /**
  * Asks the other processes of this node's server what their shards hold. They all share one memory limit, so no process
- * can tell by itself that it has been reached (docs/decisions/0177-one-verdict.md).
+ * can tell by itself that it has been reached (docs/design/cluster.md#health).
  */
 import { gather, machineOf, type MonoMs, type NodeId } from '../../foundation/base/index.js';
 import type { MemberContext } from '../../cluster/membership/index.js';

@@ -215,7 +215,7 @@ class QuorateNode implements Node {
   }
 
   /**
-   * Whether this process joins the cluster as a new node after it was removed (docs/decisions/0122-orchestrators.md).
+   * Whether this process joins the cluster as a new node after it was removed (docs/design/cluster.md#orchestrators).
    */
   private get rejoins(): boolean {
     const { rejoinIfRemoved, single, join } = this.settings;

@@ -1,5 +1,5 @@
 /**
- * Shuts a node down without causing client errors (docs/decisions/0019-graceful-shutdown.md), and tracks which other
+ * Shuts a node down without causing client errors (docs/design/cluster.md#shutdown), and tracks which other
  * nodes are shutting down.
  *
  *   1. Notify all nodes, so that none of them transfers leadership to this node.

@@ -1,6 +1,6 @@
 /**
  * After encryption was turned on or the master key was rotated, rewrites a node's old files in the background, and then
- * drops the old keys (docs/decisions/0152-encryption-at-rest.md).
+ * drops the old keys (docs/design/security.md#encryption-at-rest).
  */
 import type { EncryptionStatus, MonoMs } from '../../foundation/base/index.js';
 import type { NodeService } from '../../cluster/membership/index.js';

@@ -1,6 +1,6 @@
 /**
  * Knows which nodes are loading their data, and which shards can't be served because of that
- * (docs/decisions/0166-restarts.md).
+ * (docs/design/storage.md#restarts).
  *
  * A node that reads its checkpoints has no links yet, so it is asked for its status. A node that replays its log
  * announces its progress:

@@ -1,6 +1,6 @@
 /**
  * Decides whether clients should be sent to this node, and if not, explains why
- * (docs/decisions/0031-ready-to-serve.md). Health checks call this several times a second.
+ * (docs/design/cluster.md#readiness). Health checks call this several times a second.
  *
  * A starting node becomes ready once every shard has a leader and the node's replicas have caught up (`CatchUp`).
  * Shards that have lost their quorum are ignored. The node then stays ready as long as most shards have a leader.
@@ -166,7 +166,7 @@ export interface CatchUpDeps {
 
 /**
  * Tracks when a restarted node counts toward its groups' quorums again. Until then the node isn't ready, because
- * otherwise a rolling restart would stop the next node too early (docs/decisions/0031-ready-to-serve.md).
+ * otherwise a rolling restart would stop the next node too early (docs/design/cluster.md#readiness).
  */
 export class CatchUp {
   /** For each group, the commit index that its leader reported after this node started. */

@@ -1,6 +1,6 @@
 /**
  * Polls a node's services a few times a second. Their code runs too rarely to be optimized or in the CPU's caches, so a
- * round can take longer than a write does. It is therefore divided into slices (docs/decisions/0140-tail-latency.md).
+ * round can take longer than a write does. It is therefore divided into slices (docs/design/requests.md#short-paths).
  */
 import type { MonoMs } from '../../foundation/base/index.js';
 import type { NodeService } from '../../cluster/membership/index.js';

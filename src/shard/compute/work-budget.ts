@@ -1,5 +1,5 @@
 /**
- * The work budget of one request (docs/decisions/0072-work-budget.md). Scripts, transactions and the commands that they
+ * The work budget of one request (docs/design/data.md#the-work-budget). Scripts, transactions and the commands that they
  * run are all charged to it.
  *
  * Work is counted in steps, never in time, so every replica stops a request at the same point. A step is one Lua
@@ -326,7 +326,7 @@ export class WorkBudget {
 
 /**
  * Work debt limits the total work of all requests in a log entry, and of entries that follow each other closely
- * (docs/decisions/0072-work-budget.md).
+ * (docs/design/data.md#the-work-budget).
  *
  * Every request gets `freeSteps`. Whatever it uses beyond that is debt. The debt is paid off over time, as measured by
  * the log entries' timestamps. As the debt approaches `debtStepsMax`, requests start with smaller budgets. Earned steps

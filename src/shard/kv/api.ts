@@ -83,7 +83,7 @@ export interface KvOptions {
   readonly sliceSteps?: number;
   /**
    * Returns the positions of the entry's requests that an operator has marked to fail instead of being applied. These
-   * marks come from the meta group, and are the same on every replica (docs/decisions/0073-apply-failures.md).
+   * marks come from the meta group, and are the same on every replica (docs/design/raft.md#apply-failures).
    */
   readonly skippedIn?: (index: LogIndex, term: Term) => readonly number[];
 }

@@ -1,5 +1,5 @@
 /**
- * Remembers when keys were evicted, for `quorate explain` (docs/decisions/0050-who-deleted.md). It isn't part of the
+ * Remembers when keys were evicted, for `quorate explain` (docs/design/cluster.md#who-deleted-a-key). It isn't part of the
  * replicated state. It keeps two hashes of each key and no names, and takes 2 MiB from the first eviction on.
  */
 import { hashBytes, type ShardMs } from '../../foundation/base/index.js';

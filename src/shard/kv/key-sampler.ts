@@ -1,5 +1,5 @@
 /**
- * Measures key usage on one node, across all its shards and protocols (docs/decisions/0065-key-sampling.md). It isn't
+ * Measures key usage on one node, across all its shards and protocols (docs/design/cluster.md#key-sampling). It isn't
  * part of the replicated state and never affects a result. There are two samples:
  *
  *   - Accesses are sampled at random. There are a few rounds per second, each with about `SAMPLES_PER_ROUND` samples.
@@ -7,7 +7,7 @@
  *   - Some keys, selected by hash, are tracked to see when they expire or are evicted. This shows why reads miss.
  *
  * The reads and misses per prefix are the application's. A client that judges values itself reports its own counts
- * (docs/decisions/0120-prefix-statistics.md).
+ * (docs/design/cluster.md#key-sampling).
  *
  * A command that is in neither sample costs a decrement and a few comparisons.
  */
@@ -187,7 +187,7 @@ export class KeySampler {
     voteForTag(counts, tag.slice(0, TAG_LENGTH_MAX), invalidated);
   }
 
-  /** The most read keys with this prefix, without the prefix (docs/decisions/0157-sdk-prefetching.md). */
+  /** The most read keys with this prefix, without the prefix (docs/design/clients.md#near-caches). */
   popularKeys(prefix: Uint8Array, limit: number): ScoredKey[] {
     const text = decodeLatin1(prefix);
     return highestScores([...this.hotKeys.hitsUnder(text), ...this.nearHits.hitsUnder(text)], limit);

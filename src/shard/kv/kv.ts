@@ -4,7 +4,7 @@
  *
  * There are two cases in which it does throw, and both stop the node. First, `UnknownVersionError` is thrown if a
  * `raiseVersion` command or a snapshot has a cluster version that this build doesn't support. Second, reading a cold
- * item from disk can fail. Any other exception is a bug and halts the replica (docs/decisions/0073-apply-failures.md).
+ * item from disk can fail. Any other exception is a bug and halts the replica (docs/design/raft.md#apply-failures).
  *
  * `valueBytesMax` and `skippedIn` are the only options that affect `apply` but aren't part of the state. They must be
  * the same on every replica. They must also stay the same across restarts, because the log is replayed.

@@ -1,4 +1,4 @@
-/** Locks on the keys of one shard (docs/decisions/0116-transactions-across-shards.md). */
+/** Locks on the keys of one shard (docs/design/transactions.md#across-shards). */
 import { assert } from '../../foundation/base/index.js';
 
 /** Maximum number of bytes of a locked key's name that are shown to users. */

@@ -1,4 +1,4 @@
-/** What a shard and its node need from each other to stream a long result (docs/decisions/0133-streamed-replies.md). */
+/** What a shard and its node need from each other to stream a long result (docs/design/requests.md#long-replies). */
 import type { ByteWriter } from '../../foundation/base/index.js';
 import type { Forest } from '../store/index.js';
 

@@ -1,5 +1,5 @@
 /**
- * Turns the long result of a read into a stream (docs/decisions/0133-streamed-replies.md). The read writes its result as
+ * Turns the long result of a read into a stream (docs/design/requests.md#long-replies). The read writes its result as
  * usual, but may leave out runs of elements, which are produced later from a clone of their collection. At the end, the
  * bytes that it has written and those runs become one source, and a handle replaces the result.
  *

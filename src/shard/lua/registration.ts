@@ -1,5 +1,5 @@
 /**
- * The environment of a function library's top-level code (docs/decisions/0146-functions.md). That code has no inputs
+ * The environment of a function library's top-level code (docs/design/data.md#functions). That code has no inputs
  * and can't call commands, so it registers the same functions every time that it runs.
  */
 import { WorkBudget } from '../compute/index.js';

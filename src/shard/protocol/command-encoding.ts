@@ -212,11 +212,11 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  *   (requests/pops.ts). Nodes have their own capacity for sessions and stored replies.
  * - `batch`: the transaction is part of an import or a restore. Its keys are unrelated, so they aren't recorded as
  *   keys that should stay in one shard (foundation/base/linked-keys.ts). On the ops of a cross-shard transaction, it means that
- *   several requests share the transaction, which lowers its limits (docs/decisions/0138-transaction-batches.md).
- * - `uncounted`: a single read is left out of the hit rate (docs/decisions/0120-prefix-statistics.md). It has the bit of
+ *   several requests share the transaction, which lowers its limits (docs/design/transactions.md#batches).
+ * - `uncounted`: a single read is left out of the hit rate (docs/design/cluster.md#key-sampling). It has the bit of
  *   `batch`, which means nothing on a read, and a nested command can't have it.
  * - `sliced`: the caller sends long replies to its client in slices. A read may then return the handle of a stream, and
- *   other results may be larger (docs/decisions/0133-streamed-replies.md). It has no effect on a nested command. On
+ *   other results may be larger (docs/design/requests.md#long-replies). It has no effect on a nested command. On
  *   the ops of a cross-shard transaction, it applies to the whole part.
  * - `streamed`: a `readTransaction` or `readPart` may return handles too. A single read needs only `sliced`.
  * - `connectionSession`: the session belongs to a resumable connection, and has other fields (connection-encoding.ts).
@@ -334,7 +334,7 @@ export function databaseOf(bytes: Uint8Array, commandStart: number): number {
 /**
  * Sets the request's routing epoch, a byte that lets a shard detect a request that was routed with an old shard map.
  * The request fails with STALE_MAP if the shard's own routing epoch is different. The value 0 skips this check
- * (docs/decisions/0111-rerouting.md).
+ * (docs/design/moving-keys.md#rerouting).
  */
 export function putRoutingEpoch(bytes: Uint8Array, commandStart: number, routingEpoch: number): void {
   bytes[commandStart + ROUTING_EPOCH_AT] = routingEpoch;
@@ -354,7 +354,7 @@ function sessionBytesOf(flags: number): number {
   return (flags & SESSION_KINDS) === SESSION_KINDS ? 2 * SESSION_FIELDS_BYTES : SESSION_FIELDS_BYTES;
 }
 
-/** Whether the write is a try of a blocking call whose client may look up what it took (docs/decisions/0097-generic-call.md). */
+/** Whether the write is a try of a blocking call whose client may look up what it took (docs/design/clients.md#the-generic-call). */
 export function hasCallSession(bytes: Uint8Array, commandStart: number): boolean {
   return ((bytes[commandStart + 1] as number) & SESSION_KINDS) === SESSION_KINDS;
 }
@@ -609,7 +609,7 @@ export const MARKER_COMMAND_ID = 127;
 export const NESTED_LENGTH_BYTES = 4;
 /**
  * A pseudo-database for passing a writer token in a transaction. The token identifies the one writer, such as an
- * import, that a read-only shard still accepts (docs/decisions/0057-read-only-cluster.md). It is sent as the version of
+ * import, that a read-only shard still accepts (docs/design/copies.md#read-only-clusters). It is sent as the version of
  * the first watched key, which is an empty key in this database.
  */
 export const WRITER_DATABASE = 255;
@@ -729,7 +729,7 @@ export function nestedCommandsOf(bytes: Uint8Array, start: number, end: number):
   return at + 4 <= end ? at + 4 : end;
 }
 
-// Scripts (docs/decisions/0041-scripts.md). A script sent without its text must either be stored in the shard, or
+// Scripts (docs/design/data.md#scripts). A script sent without its text must either be stored in the shard, or
 // appear with its text elsewhere in the same transaction. The ACL rules are omitted if the script's user has all
 // permissions.
 

@@ -1,5 +1,5 @@
 /**
- * The requests of resumable connections (docs/decisions/0142-resumable-connections.md). With
+ * The requests of resumable connections (docs/design/sessions.md#resumable-connections). With
  * `HeaderFlag.connectionSession`, a request's session fields are a *tag*:
  *
  *   tag:  u64 session | u16 sequence - previous, or 0 | u48 grantedMs | u32 owner | u16 attempt | u16 round

@@ -15,7 +15,7 @@
  *     unacknowledged: the result of a pop, such as LPOP. The pop can be undone until the node that the client is
  *       connected to confirms delivery. The gateway removes this tag.
  *     stream: u32 node | u64 id | u32 size, the handle of a long result that this node has yet to send
- *       (docs/decisions/0133-streamed-replies.md). The size is 0 if the result is produced as it is read. The node is 0
+ *       (docs/design/requests.md#long-replies). The size is 0 if the result is produced as it is read. The node is 0
  *       if the client's node joins the result from several others.
  *
  * `error` comes from the state machine, which processed the command and returned an error. `failed` comes from the

@@ -1,6 +1,6 @@
 /**
  * The commands that the coordinator sends to shards during a slot migration, and their
- * results. See docs/decisions/0110-slot-migration.md. Each attempt at a slot migration has its own number, the epoch.
+ * results. See docs/design/moving-keys.md#slot-migrations. Each attempt at a slot migration has its own number, the epoch.
  * Near the end of the copy, the source shard is sealed: it stops serving the keys that move.
  *
  *   setOwnership:  ownership (foundation/base/ownership.ts)

@@ -1,5 +1,5 @@
 /**
- * The requests of a cross-shard transaction (docs/decisions/0116-transactions-across-shards.md). Operands by op:
+ * The requests of a cross-shard transaction (docs/design/transactions.md#across-shards). Operands by op:
  *
  *   prepare:             id | u8 flags | u64 map version | u32 primary | part
  *   decide:              id | u8 flags | u64 map version | u16 count | u32 participant… | part

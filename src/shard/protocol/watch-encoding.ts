@@ -1,5 +1,5 @@
 /**
- * What WATCH learns about a key, and the call that manages a marker (docs/decisions/0158-watch.md).
+ * What WATCH learns about a key, and the call that manages a marker (docs/design/transactions.md#watch).
  *
  *   stamp:  u64 version or marker ID | u8 `StampKind` | u64 time of the WATCH in ms | u32 swap count of the database
  *   epochs: u64 time of the last rewind in ms | u32 swap count of each database

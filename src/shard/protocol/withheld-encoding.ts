@@ -1,5 +1,5 @@
 /**
- * What keeps a prefix within its limit after a slot migration (docs/decisions/0183-what-is-evictable.md#prefix-limits).
+ * What keeps a prefix within its limit after a slot migration (docs/design/memory.md#prefix-limits).
  *
  *   readWithheld:   nothing
  *                   result: nil during a slot migration, or as bytes: u64 epoch | amounts (withheld) | amounts (excess)

@@ -132,7 +132,7 @@ it('a round is one synced write of the journal, and two nodes complete it before
 it('with log.sync false, no write is fsynced, and the log warns that this is unsafe', async (context) => {
   if (!HAS_STRACE) context.skip('strace is not installed (apt-get install strace)');
   const { nodes, windows } = await traceWrites(['--log-sync', 'false'], MANY_WRITES);
-  // Nodes still fsync data other than client writes (docs/decisions/0034-without-fsync.md). All nodes fsync a meta
+  // Nodes still fsync data other than client writes (docs/design/storage.md#writes-without-fsync). All nodes fsync a meta
   // group entry at once, which may coincide with any write. So the test counts fsyncs, which must not grow with the
   // number of writes.
   const [began, ended] = [windows[0]?.[0] ?? 0, windows.at(-1)?.[1] ?? Infinity];

@@ -1,4 +1,4 @@
-/** Runs the program and the package's entry points on simulated macOS and Windows (docs/decisions/0121-platforms.md). */
+/** Runs the program and the package's entry points on simulated macOS and Windows (docs/design/cluster.md#platforms). */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';

@@ -1,4 +1,4 @@
-/** This build reads all the data that each released version wrote (test/releases, docs/decisions/0123-frozen-formats.md). */
+/** This build reads all the data that each released version wrote (test/releases, docs/internals/formats.md#changing-a-format). */
 import { createHash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';

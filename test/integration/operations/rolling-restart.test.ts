@@ -1,6 +1,6 @@
 /**
  * Restarts three real processes one at a time with SIGTERM while clients increment counters through all of them
- * (decision 0019). No increment may be rejected, lost or duplicated. The longest pause is printed but not checked,
+ * (docs/design/cluster.md#shutdown). No increment may be rejected, lost or duplicated. The longest pause is printed but not checked,
  * since the machine may be busy.
  */
 import { afterAll, beforeAll, expect, it } from 'vitest';

@@ -1,5 +1,5 @@
 /**
- * TLS on real processes, with certificates from `quorate cert` (decision 0044). Real clients use every port, and a
+ * TLS on real processes, with certificates from `quorate cert` (docs/design/security.md#tls). Real clients use every port, and a
  * cluster switches to TLS node by node and then to another CA while clients increment counters. No increment may be
  * rejected, lost or duplicated.
  */

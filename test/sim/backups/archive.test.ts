@@ -1,4 +1,4 @@
-/** `quorate backup archive` and `quorate restore --at` against simulated clusters (docs/decisions/0118-archive.md). */
+/** `quorate backup archive` and `quorate restore --at` against simulated clusters (docs/design/copies.md#backups-and-the-archive). */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';

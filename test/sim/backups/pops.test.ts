@@ -1,4 +1,4 @@
-/** A backup contains the popped elements that its cluster may still redeliver (docs/decisions/0126-state-in-copies.md). */
+/** A backup contains the popped elements that its cluster may still redeliver (docs/design/copies.md#what-copies-keep). */
 import { expect, test } from 'vitest';
 
 import { REDELIVER_AFTER_MS } from '../../../src/replication/shard-replica/background/redelivery.js';

@@ -1,4 +1,4 @@
-/** Leaders stay where the operator wants them, and each transfer is an event (docs/decisions/0186-leader-zones.md). */
+/** Leaders stay where the operator wants them, and each transfer is an event (docs/design/cluster.md#leaders). */
 import { expect, test } from 'vitest';
 import { ZoneWorld } from '../worlds/zone-world.js';
 

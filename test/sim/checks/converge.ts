@@ -50,7 +50,7 @@ export function whatIsMissing(cluster: SimCluster): string | null {
 
 /**
  * With `repair.afterMs` off, a replacement node stays unready until an operator removes the lost node, and simulated runs
- * never do that (decision 0031).
+ * never do that (docs/design/cluster.md#readiness).
  */
 function awaitsOperator(cluster: SimCluster, reason: string): boolean {
   const node = /quorate node remove (\d+)/.exec(reason)?.[1];

@@ -1,6 +1,6 @@
 /**
  * In a run with little memory, the largest values of the workloads may exceed the
- * largest share of it. Only then may a write fail with `TOO_LARGE` (docs/internals/spec.md, B7).
+ * largest share of it. Only then may a write fail with `TOO_LARGE` (docs/design/guarantees.md, B7).
  */
 import type { HistoryValue } from '../../../chaos/history/history-record.js';
 import { largestShareOf } from '../../../src/cluster/coordinator/index.js';

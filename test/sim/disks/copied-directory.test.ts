@@ -1,5 +1,5 @@
 /**
- * A data directory is copied while its node runs, and the copy is started alongside the node (decision 0017). The copy
+ * A data directory is copied while its node runs, and the copy is started alongside the node (docs/design/cluster.md#node-identity). The copy
  * exits with a specific error at every start, and neither the node nor its clients are affected.
  */
 import { expect, test } from 'vitest';

@@ -1,5 +1,5 @@
 /**
- * Tests the "Failing disks" table in docs/internals/spec.md on complete nodes: what is detected, what the node does,
+ * Tests the "Failing disks" table in docs/design/guarantees.md on complete nodes: what is detected, what the node does,
  * and what an operator sees. The safety checkers run throughout, and every acknowledged write must be present at the
  * end.
  */

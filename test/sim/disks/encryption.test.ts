@@ -1,4 +1,4 @@
-/** Crashes during a key change, and corruption of encrypted files (docs/decisions/0152-encryption-at-rest.md). */
+/** Crashes during a key change, and corruption of encrypted files (docs/design/security.md#encryption-at-rest). */
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../src/foundation/base/index.js';

@@ -1,7 +1,7 @@
 /**
  * Complete nodes whose logs lose batches at any position. A replica that may have voted or acknowledged entries never
  * does so again under the same id, and the node recovers once the cluster has replaced its replicas
- * (docs/decisions/0024-log-loss.md).
+ * (docs/design/storage.md#lost-logs).
  */
 import { describe, expect, test } from 'vitest';
 import type { ReplicaStatus } from '../../../src/cluster/membership/node-status.js';

@@ -1,4 +1,4 @@
-/** After large deletions, a node frees its disk without further writes (docs/internals/storage.md#checkpoints). */
+/** After large deletions, a node frees its disk without further writes (docs/design/storage.md#checkpoints). */
 import { expect, test } from 'vitest';
 import type { Machine } from '../world/cluster.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';

@@ -1,7 +1,7 @@
 /**
  * Power loss with client writes that aren't fsynced (`log.sync` false). If a group can tolerate the number of machines
  * that lose power, no acknowledged write is lost and their replicas are replaced. Otherwise the group continues with
- * the remaining data (docs/decisions/0034-without-fsync.md).
+ * the remaining data (docs/design/storage.md#writes-without-fsync).
  */
 import { describe, expect, test } from 'vitest';
 import type { ReplicaStatus } from '../../../src/cluster/membership/node-status.js';

@@ -1,4 +1,4 @@
-/** A node that is near its container's memory limit stops its shards from growing (docs/decisions/0165-memory-limit.md). */
+/** A node that is near its container's memory limit stops its shards from growing (docs/design/memory.md#the-containers-limit). */
 import { expect, test } from 'vitest';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';

@@ -1,4 +1,4 @@
-/** The meta group is recovered from a replica that missed a whole split (docs/decisions/0115-changing-shards.md). */
+/** The meta group is recovered from a replica that missed a whole split (docs/design/moving-keys.md#slot-migrations). */
 import { expect, test } from 'vitest';
 
 import { splitting } from '../slot-migrations/requests.js';

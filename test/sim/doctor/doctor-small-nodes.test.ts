@@ -1,4 +1,4 @@
-/** Scripts and transactions fit into the smallest member (docs/decisions/0085-small-machines.md). */
+/** Scripts and transactions fit into the smallest member (docs/design/memory.md#small-machines). */
 import { expect, test } from 'vitest';
 import type { Machine } from '../world/cluster.js';
 import { DoctorWorld } from '../worlds/doctor-world.js';

@@ -1,4 +1,4 @@
-/** A blocking command's reply may be as large as that of any other command (docs/internals/spec.md, C8). */
+/** A blocking command's reply may be as large as that of any other command (docs/design/guarantees.md, C8). */
 import { expect, test } from 'vitest';
 
 import { WRITE_GRACE_MS } from '../../../src/foundation/base/index.js';

@@ -1,4 +1,4 @@
-/** The memory budget for clients holds, and never leaves a client waiting for itself (docs/internals/spec.md, B16). */
+/** The memory budget for clients holds, and never leaves a client waiting for itself (docs/design/guarantees.md, B16). */
 import { afterEach, expect, test, vi } from 'vitest';
 
 import { ClientMemory } from '../../../src/foundation/base/index.js';

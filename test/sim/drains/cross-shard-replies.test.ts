@@ -1,4 +1,4 @@
-/** A request with keys in several shards has the same limits on its reply as in one shard (docs/internals/spec.md, C8). */
+/** A request with keys in several shards has the same limits on its reply as in one shard (docs/design/guarantees.md, C8). */
 import { expect, test } from 'vitest';
 
 import { UNUSED_MS_MAX } from '../../../src/server/gateway/streams/result-sources.js';

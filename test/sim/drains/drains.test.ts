@@ -1,4 +1,4 @@
-/** Without a fault, a write delivers its whole reply or changes nothing (docs/internals/spec.md, C6). */
+/** Without a fault, a write delivers its whole reply or changes nothing (docs/design/guarantees.md, C6). */
 import { expect, test } from 'vitest';
 
 import { OUTPUT_BYTES_MAX } from '../../support/drain-workload.js';

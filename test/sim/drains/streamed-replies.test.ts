@@ -1,4 +1,4 @@
-/** Long replies arrive whole and consistent, through any node and front end (docs/internals/spec.md, C8). */
+/** Long replies arrive whole and consistent, through any node and front end (docs/design/guarantees.md, C8). */
 import { describe, expect, test } from 'vitest';
 
 import { UNUSED_MS_MAX } from '../../../src/server/gateway/streams/result-sources.js';

@@ -1,7 +1,7 @@
 /**
  * How early or late a key may expire, given a run's clock faults.
  *
- * A jump of one clock excuses nothing, whichever nodes are down (docs/internals/spec.md, T4). Keys may only expire late
+ * A jump of one clock excuses nothing, whichever nodes are down (docs/design/guarantees.md, T4). Keys may only expire late
  * by the length of the outages, because a shard's time can miss them (T5).
  */
 import type { ExpiryBounds } from '../../../chaos/history/check-key-model.js';

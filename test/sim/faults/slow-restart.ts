@@ -1,4 +1,4 @@
-/** Makes a restart last, by holding back the disk reads of one phase of the load (docs/decisions/0166-restarts.md). */
+/** Makes a restart last, by holding back the disk reads of one phase of the load (docs/design/storage.md#restarts). */
 import type { Machine } from '../world/cluster.js';
 import type { PlainWorld } from '../worlds/plain-world.js';
 

@@ -1,6 +1,6 @@
 /**
  * Features that depend on what only the leader knows, or on its learning of a follower's reads
- * (docs/decisions/0187-local-reads.md). nodes/follower-features.test.ts runs these scenarios.
+ * (docs/design/reads.md#linearizable-reads). nodes/follower-features.test.ts runs these scenarios.
  */
 import assert from 'node:assert/strict';
 

@@ -1,4 +1,4 @@
-/** What reads at followers cost, and what their leases cost writes (docs/decisions/0187-local-reads.md). */
+/** What reads at followers cost, and what their leases cost writes (docs/design/reads.md#linearizable-reads). */
 import { describe, expect, test } from 'vitest';
 import type { Machine } from '../world/cluster.js';
 import {

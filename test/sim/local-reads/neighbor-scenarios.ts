@@ -1,4 +1,4 @@
-/** Scripted scenarios in which a node without a replica reads at a neighbor (docs/decisions/0191-reads-at-neighbors.md). */
+/** Scripted scenarios in which a node without a replica reads at a neighbor (docs/design/reads.md#neighbors). */
 import assert from 'node:assert/strict';
 
 import { must } from '../../../src/foundation/base/index.js';

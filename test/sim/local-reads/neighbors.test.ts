@@ -1,4 +1,4 @@
-/** What crosses zones when there are more nodes than replicas (docs/decisions/0191-reads-at-neighbors.md). */
+/** What crosses zones when there are more nodes than replicas (docs/design/reads.md#neighbors). */
 import { expect, test } from 'vitest';
 import { ForwardKind } from '../../../src/replication/codec/index.js';
 import type { Machine } from '../world/cluster.js';

@@ -1,5 +1,5 @@
 /**
- * Scenarios in which a follower gives up some of a connection's reads (docs/decisions/0187-local-reads.md#order). Replies
+ * Scenarios in which a follower gives up some of a connection's reads (docs/design/reads.md#order). Replies
  * show a wrong order only if a write commits in between, so most of these check the order in which the replicas run the reads.
  */
 import assert from 'node:assert/strict';

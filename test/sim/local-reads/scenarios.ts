@@ -1,5 +1,5 @@
 /**
- * Scripted scenarios for reads at followers (docs/decisions/0187-local-reads.md). Most of them hang a follower's disk, so
+ * Scripted scenarios for reads at followers (docs/design/reads.md#linearizable-reads). Most of them hang a follower's disk, so
  * that it receives entries but applies none. local-read-mutants.ts shows that each scenario can fail.
  */
 import assert from 'node:assert/strict';

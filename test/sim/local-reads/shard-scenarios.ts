@@ -1,6 +1,6 @@
 /**
  * Scenarios for a follower's reads that involve two shards: reads across shards, and reads of keys that have moved
- * (docs/decisions/0187-local-reads.md). The key b is in shard 1, and a is in shard 2.
+ * (docs/design/reads.md#linearizable-reads). The key b is in shard 1, and a is in shard 2.
  */
 import assert from 'node:assert/strict';
 

@@ -1,5 +1,5 @@
 /**
- * The meta group is recovered on two nodes that can't reach each other (docs/decisions/0018-lost-majority.md). One
+ * The meta group is recovered on two nodes that can't reach each other (docs/design/cluster.md#lost-majorities). One
  * of the two histories is discarded, and every node adopts the other.
  */
 import { expect, test } from 'vitest';

@@ -1,4 +1,4 @@
-/** Function libraries in a cluster and in its copies (docs/decisions/0146-functions.md). */
+/** Function libraries in a cluster and in its copies (docs/design/data.md#functions). */
 import { Readable } from 'node:stream';
 import { expect, test } from 'vitest';
 import { META_GROUP } from '../../../src/foundation/base/index.js';

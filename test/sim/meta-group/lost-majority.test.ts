@@ -1,5 +1,5 @@
 /**
- * A shard that has permanently lost its majority is recovered from one replica (docs/decisions/0018-lost-majority.md).
+ * A shard that has permanently lost its majority is recovered from one replica (docs/design/cluster.md#lost-majorities).
  * The real coordinator orders the recovery and restores the shard's replica count.
  */
 import { expect, test } from 'vitest';

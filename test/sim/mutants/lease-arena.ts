@@ -1,5 +1,5 @@
 /**
- * Scripted attacks on leases and witnesses (docs/decisions/0187-local-reads.md), on the consensus core alone. Each ends
+ * Scripted attacks on leases and witnesses (docs/design/reads.md#linearizable-reads), on the consensus core alone. Each ends
  * with a stale read, or a failed expectation, if one condition is missing. Random schedules rarely produce these orders
  * of events. The checkers are those of the `core` arena. In every scenario, replica 1 starts as the leader.
  */

@@ -1,4 +1,4 @@
-/** Mutants that each remove one condition that read leases rely on (docs/decisions/0187-local-reads.md). */
+/** Mutants that each remove one condition that read leases rely on (docs/design/reads.md#linearizable-reads). */
 import type { Mutant } from './mutant.js';
 
 const LEADER_MUTANTS: readonly Mutant[] = [

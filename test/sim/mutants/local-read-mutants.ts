@@ -1,4 +1,4 @@
-/** Mutants that each remove one condition of reads at followers (docs/decisions/0187-local-reads.md). */
+/** Mutants that each remove one condition of reads at followers (docs/design/reads.md#linearizable-reads). */
 import { Op } from '../../../src/shard/protocol/index.js';
 import type { LOCAL_READ_SCENARIOS } from '../local-reads/scenarios.js';
 import type { ArenaOptions, Mutant } from './mutant.js';

@@ -1,4 +1,4 @@
-/** Mutants that each remove one condition of reads at a neighbor (docs/decisions/0191-reads-at-neighbors.md). */
+/** Mutants that each remove one condition of reads at a neighbor (docs/design/reads.md#neighbors). */
 import type { LOCAL_READ_SCENARIOS } from '../local-reads/scenarios.js';
 import type { ArenaOptions, Mutant } from './mutant.js';
 

@@ -1,6 +1,6 @@
 /**
  * Random runs on complete nodes that check the order in which clients are served and notified
- * (docs/decisions/0162-order-of-signals.md): rules BL10, BL11 and PS7 of the specification.
+ * (docs/design/reads.md#the-order-of-signals): rules BL10, BL11 and PS7 of the specification.
  */
 import assert from 'node:assert/strict';
 

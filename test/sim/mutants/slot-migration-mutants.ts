@@ -1,4 +1,4 @@
-/** Mutants that each break one slot migration rule (docs/decisions/0110-slot-migration.md). */
+/** Mutants that each break one slot migration rule (docs/design/moving-keys.md#slot-migrations). */
 import { SLOT_MIGRATION_RUNS } from '../slot-migrations/runs.js';
 import type { ArenaOptions, Edit, Mutant } from './mutant.js';
 

@@ -1,6 +1,6 @@
 /**
- * Mutants that each break one rule of cross-shard transactions (docs/decisions/0116-transactions-across-shards.md) or
- * of a backup's cut (docs/decisions/0055-backups.md).
+ * Mutants that each break one rule of cross-shard transactions (docs/design/transactions.md#across-shards) or
+ * of a backup's cut (docs/design/copies.md).
  */
 import { TRANSACTION_RUNS } from '../transactions/runs.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';

@@ -1,4 +1,4 @@
-/** Mutants that each break one rule of the waits for locks and for memory (docs/decisions/0179-waits.md). */
+/** Mutants that each break one rule of the waits for locks and for memory (docs/design/requests.md#waiting-at-the-leader). */
 import type { WAIT_SCENARIOS } from '../transactions/wait-scenarios.js';
 import type { ArenaOptions, Mutant } from './mutant.js';
 

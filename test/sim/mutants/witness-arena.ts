@@ -1,5 +1,5 @@
 /**
- * Scripted scenarios for witnessed reads (docs/decisions/0187-local-reads.md), on complete nodes. In each scenario, a
+ * Scripted scenarios for witnessed reads (docs/design/reads.md#linearizable-reads), on complete nodes. In each scenario, a
  * leader has been deposed without knowing it, and its successor has overwritten a key. A node whose replica must not
  * count as a witness then asks the old leader for a read index. Random runs rarely reach this state, because a
  * partitioned leader soon steps down. Here, the leader's clock runs slowly, which must not affect reads without a

@@ -1,4 +1,4 @@
-/** Automatic placement on real nodes in simulated time (docs/decisions/0136-automatic-placement.md). */
+/** Automatic placement on real nodes in simulated time (docs/design/moving-keys.md#automatic-placement). */
 import { expect, test } from 'vitest';
 
 import { USER_MOVES_MAX } from '../../../src/server/admin/automatic-placements.js';

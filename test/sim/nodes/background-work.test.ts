@@ -1,4 +1,4 @@
-/** A leader's cleanup keeps up when the other nodes are far away (docs/decisions/0167-background-work.md). */
+/** A leader's cleanup keeps up when the other nodes are far away (docs/design/memory.md#background-work). */
 import { expect, test } from 'vitest';
 import { must } from '../../../src/foundation/base/index.js';
 import type { Kv } from '../../../src/shard/kv/index.js';

@@ -1,6 +1,6 @@
 /**
  * The link between two nodes is broken, but all other nodes can reach both. Their clients still reach every shard
- * through a third node (docs/decisions/0023-relaying.md).
+ * through a third node (docs/design/requests.md#relays).
  */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';

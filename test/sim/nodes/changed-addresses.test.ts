@@ -1,6 +1,6 @@
 /**
  * Nodes that restart at different addresses. The addresses in the meta group's state don't help, because the group has
- * no leader until the nodes have found each other (docs/decisions/0028-changed-addresses.md).
+ * no leader until the nodes have found each other (docs/design/cluster.md#changed-addresses).
  */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';

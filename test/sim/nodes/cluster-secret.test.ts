@@ -1,4 +1,4 @@
-/** How nodes agree on one cluster secret, and which servers are rejected (docs/decisions/0046-cluster-secret.md). */
+/** How nodes agree on one cluster secret, and which servers are rejected (docs/design/security.md#node-authentication). */
 import { expect, test } from 'vitest';
 import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
 import { parseJoinToken, type JoinToken } from '../../../src/replication/codec/index.js';

@@ -1,4 +1,4 @@
-/** `--rule` and `--eviction-policy` set the rules and the policy of a new cluster (docs/decisions/0184-declared-caches.md). */
+/** `--rule` and `--eviction-policy` set the rules and the policy of a new cluster (docs/design/storage.md#in-memory-storage). */
 import { expect, test } from 'vitest';
 import { MemoryWorld } from '../worlds/memory-world.js';
 

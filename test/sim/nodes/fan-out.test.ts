@@ -1,4 +1,4 @@
-/** No ordinary request does work for every shard or node (docs/decisions/0170-fan-out.md). */
+/** No ordinary request does work for every shard or node (docs/design/requests.md#fan-out). */
 import { expect, test } from 'vitest';
 
 import { must } from '../../../src/foundation/base/index.js';

@@ -1,4 +1,4 @@
-/** What users rely on still holds when a follower serves their reads (docs/decisions/0187-local-reads.md). */
+/** What users rely on still holds when a follower serves their reads (docs/design/reads.md#linearizable-reads). */
 import { describe, expect, test } from 'vitest';
 import { encodeUtf8, must } from '../../../src/foundation/base/index.js';
 import { UNARY_REQUESTS } from '../../../src/foundation/cache-codec/index.js';

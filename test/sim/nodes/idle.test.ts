@@ -1,4 +1,4 @@
-/** An idle node does the same small amount of work, however many clients wait on it (docs/decisions/0168-idle-nodes.md). */
+/** An idle node does the same small amount of work, however many clients wait on it (docs/design/requests.md#idle-nodes). */
 import { expect, test } from 'vitest';
 
 import { whatIsAwake } from '../checks/converge.js';

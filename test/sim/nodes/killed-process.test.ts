@@ -1,6 +1,6 @@
 /**
  * When a leader's process is killed, its OS refuses connections, so the other nodes don't have to wait for a timeout
- * (docs/decisions/0022-exited-processes.md).
+ * (docs/design/raft.md#elections).
  */
 import { expect, test } from 'vitest';
 import { PlainWorld } from '../worlds/plain-world.js';

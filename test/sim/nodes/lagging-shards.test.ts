@@ -1,6 +1,6 @@
 /**
  * Everything that uses a shard's time still works if that time stays behind the wall clock
- * (docs/decisions/0038-wrong-clocks.md).
+ * (docs/design/time.md).
  */
 import { expect, test } from 'vitest';
 import { encodeUtf8, LINK_KEPT_MS, META_GROUP, must, slotOfKey } from '../../../src/foundation/base/index.js';

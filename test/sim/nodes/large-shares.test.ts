@@ -1,4 +1,4 @@
-/** A value fits into a node's memory, however many shards divide it (docs/decisions/0181-memory-shares.md). */
+/** A value fits into a node's memory, however many shards divide it (docs/design/memory.md#shares). */
 import { expect, test } from 'vitest';
 import { splitting } from '../slot-migrations/requests.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';

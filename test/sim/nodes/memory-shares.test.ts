@@ -1,4 +1,4 @@
-/** In a full cache, memory moves to the shards whose keys are worth most (docs/decisions/0181-memory-shares.md). */
+/** In a full cache, memory moves to the shards whose keys are worth most (docs/design/memory.md#shares). */
 import { isDeepStrictEqual } from 'node:util';
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/foundation/base/index.js';

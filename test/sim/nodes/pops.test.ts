@@ -1,4 +1,4 @@
-/** A popped element is never lost inside the cluster, whichever leader, node or client fails (docs/internals/spec.md, "Popped elements"). */
+/** A popped element is never lost inside the cluster, whichever leader, node or client fails (docs/design/guarantees.md, "Popped elements"). */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../src/foundation/base/index.js';
 import { REDELIVER_AFTER_MS } from '../../../src/replication/shard-replica/background/redelivery.js';

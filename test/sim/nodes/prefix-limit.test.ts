@@ -1,4 +1,4 @@
-/** A prefix's limit holds through slot migrations (docs/decisions/0183-what-is-evictable.md#prefix-limits). */
+/** A prefix's limit holds through slot migrations (docs/design/memory.md#prefix-limits). */
 import { expect, test } from 'vitest';
 import { whatIsAwake } from '../checks/converge.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';

@@ -1,5 +1,5 @@
 /**
- * A node's readiness matches what its clients experience (docs/decisions/0031-ready-to-serve.md) through lost
+ * A node's readiness matches what its clients experience (docs/design/cluster.md#readiness) through lost
  * majorities, elections, restarts, moves and broken connections.
  */
 import { expect, test } from 'vitest';

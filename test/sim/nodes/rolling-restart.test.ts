@@ -1,5 +1,5 @@
 /**
- * Nodes shut down gracefully while clients write (decision 0019). Clients of other nodes are unaffected. Clients of the
+ * Nodes shut down gracefully while clients write (docs/design/cluster.md#shutdown). Clients of other nodes are unaffected. Clients of the
  * stopping node are disconnected, with no write left in doubt.
  */
 import { expect, test } from 'vitest';

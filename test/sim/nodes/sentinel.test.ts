@@ -1,4 +1,4 @@
-/** Which node Sentinel clients are sent to (docs/decisions/0143-sentinel.md). The clusters are idle. */
+/** Which node Sentinel clients are sent to (docs/design/clients.md#sentinel). The clusters are idle. */
 import { expect, test } from 'vitest';
 import { askRedis, sendRedis, show } from '../clients/resp-call.js';
 import { encodeRequest, RespReplies } from '../clients/resp-replies.js';

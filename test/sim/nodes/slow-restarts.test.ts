@@ -1,4 +1,4 @@
-/** What clients and operators are told while nodes load their data (docs/decisions/0166-restarts.md). */
+/** What clients and operators are told while nodes load their data (docs/design/storage.md#restarts). */
 import { describe, expect, test } from 'vitest';
 
 import { must } from '../../../src/foundation/base/index.js';

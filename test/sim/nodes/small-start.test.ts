@@ -1,4 +1,4 @@
-/** A cluster that begins on one or two machines, and grows (docs/decisions/0002-bootstrap.md). */
+/** A cluster that begins on one or two machines, and grows (docs/design/cluster.md#creating-a-cluster). */
 import { expect, test } from 'vitest';
 import { KNOWN_VERSIONS, must } from '../../../src/foundation/base/index.js';
 import { isStartingSmall } from '../../../src/cluster/meta/index.js';

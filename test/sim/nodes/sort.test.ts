@@ -1,4 +1,4 @@
-/** SORT with keys in several shards, on real nodes in simulated time (docs/decisions/0145-hyperloglog-geo-sort.md). */
+/** SORT with keys in several shards, on real nodes in simulated time (docs/design/data.md#commands). */
 import { expect, test } from 'vitest';
 
 import { describePlaced } from '../../../src/foundation/base/index.js';

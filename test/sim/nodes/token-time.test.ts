@@ -1,4 +1,4 @@
-/** Tokens, and other things that expire, follow the cluster's time as keys do (docs/decisions/0038-wrong-clocks.md). */
+/** Tokens, and other things that expire, follow the cluster's time as keys do (docs/design/time.md). */
 import { describe, expect, test } from 'vitest';
 import { must } from '../../../src/foundation/base/index.js';
 import { HOLD_MS, holdsOf } from '../../../src/cluster/meta/index.js';

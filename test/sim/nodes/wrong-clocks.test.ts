@@ -1,4 +1,4 @@
-/** A wrong clock on a minority of the machines never expires a key early (docs/decisions/0038-wrong-clocks.md). */
+/** A wrong clock on a minority of the machines never expires a key early (docs/design/time.md). */
 import { describe, expect, test } from 'vitest';
 import { MACHINE_LABEL } from '../../../src/foundation/base/index.js';
 import { askRedis } from '../clients/resp-call.js';

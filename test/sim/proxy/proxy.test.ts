@@ -1,4 +1,4 @@
-/** What an application sees through `quorate proxy` while nodes fail (decision 0144). */
+/** What an application sees through `quorate proxy` while nodes fail (docs/design/sessions.md#the-proxy). */
 import { describe, expect, it } from 'vitest';
 
 import type { LocalState } from '../../../src/shard/kv/commands/command-context.js';

@@ -1,4 +1,4 @@
-/** Scenarios in which the proxy has to restore what a move loses, or close the connection (decision 0144). */
+/** Scenarios in which the proxy has to restore what a move loses, or close the connection (docs/design/sessions.md#the-proxy). */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 

@@ -1,4 +1,4 @@
-/** Histories are linearizable when nodes read at their neighbors (docs/decisions/0191-reads-at-neighbors.md). */
+/** Histories are linearizable when nodes read at their neighbors (docs/design/reads.md#neighbors). */
 import { expect, test } from 'vitest';
 import { seedsToPlay } from '../../support/runner/run-length.js';
 import { nodeUnderTest } from '../worlds/node-under-test.js';

@@ -1,4 +1,4 @@
-/** The protocol of resumable connections, spoken by hand (docs/internals/resumable-connections.md). */
+/** The protocol of resumable connections, spoken by hand (docs/reference/resumable-connections.md). */
 import { describe, expect, it } from 'vitest';
 
 import { askRedis, show } from '../clients/resp-call.js';

@@ -1,5 +1,5 @@
 /**
- * Resumable connections with a fault at one chosen step (docs/decisions/0142-resumable-connections.md). scenarios.test.ts
+ * Resumable connections with a fault at one chosen step (docs/design/sessions.md#resumable-connections). scenarios.test.ts
  * runs them on the unmodified source, and the `resumable` arena runs them on mutants.
  */
 import assert from 'node:assert/strict';

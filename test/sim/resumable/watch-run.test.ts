@@ -1,4 +1,4 @@
-/** WATCH under random faults (watch-run.ts), and the life of its markers (decision 0158). */
+/** WATCH under random faults (watch-run.ts), and the life of its markers (docs/design/transactions.md#watch). */
 import { expect, test } from 'vitest';
 
 import { MARKER_LEASE_MS } from '../../../src/shard/kv/index.js';

@@ -1,6 +1,6 @@
 /**
  * Hot keys aren't evicted, wherever they were read and whatever has happened to their shard since
- * (docs/decisions/0010-eviction.md). They are the oldest keys, so a leader that knows nothing of their reads evicts them
+ * (docs/design/memory.md#eviction). They are the oldest keys, so a leader that knows nothing of their reads evicts them
  * first.
  */
 import { describe, expect, test } from 'vitest';

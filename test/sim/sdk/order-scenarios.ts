@@ -1,4 +1,4 @@
-/** What an SDK client's reads wait for, and what they don't (docs/decisions/0178-independent-reads.md). */
+/** What an SDK client's reads wait for, and what they don't (docs/design/requests.md#independent-reads). */
 import assert from 'node:assert/strict';
 
 import { must } from '../../../src/foundation/base/index.js';

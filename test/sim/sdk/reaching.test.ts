@@ -1,4 +1,4 @@
-/** Every kind of stream finds another node within one bound (docs/decisions/0188-reaching-a-node.md). */
+/** Every kind of stream finds another node within one bound (docs/design/clients.md#reaching-a-node). */
 import { describe, expect, test } from 'vitest';
 
 import { must, type QuorateError } from '../../../src/foundation/base/index.js';

@@ -1,4 +1,4 @@
-/** What a client sees when a shard loses acknowledged writes (docs/decisions/0125-rewinds.md). */
+/** What a client sees when a shard loses acknowledged writes (docs/design/time.md#rewinds). */
 import { expect, test } from 'vitest';
 
 import type { CacheClient, WatchEvent } from '../../../src/client/index.js';

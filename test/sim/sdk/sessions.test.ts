@@ -1,4 +1,4 @@
-/** The SDK's sessions on real nodes (decision 0012). */
+/** The SDK's sessions on real nodes (docs/design/sessions.md). */
 import { expect, test } from 'vitest';
 
 import type { LocalState } from '../../../src/shard/kv/commands/command-context.js';

@@ -1,4 +1,4 @@
-/** Hash field expiry on several replicas and shards (docs/decisions/0147-hash-field-expiry.md). */
+/** Hash field expiry on several replicas and shards (docs/design/data.md#field-expiry). */
 import { expect, test } from 'vitest';
 
 import { ReshardingWorld } from '../worlds/resharding-world.js';

@@ -1,5 +1,5 @@
 /**
- * A small model of the slot migration protocol (docs/decisions/0110-slot-migration.md), and a search of all its states.
+ * A small model of the slot migration protocol (docs/design/moving-keys.md#slot-migrations), and a search of all its states.
  *
  * Two shards hand one key back and forth. A group is one state machine, since Raft is checked elsewhere. Each attempt
  * has its own coordinator, which keeps running after it is deposed. A request that was sent once can arrive at any

@@ -1,4 +1,4 @@
-/** Popped elements are requeued even if their key has moved to another shard (docs/internals/spec.md, Z6). */
+/** Popped elements are requeued even if their key has moved to another shard (docs/design/guarantees.md, Z6). */
 import { expect, test } from 'vitest';
 
 import { must } from '../../../src/foundation/base/index.js';

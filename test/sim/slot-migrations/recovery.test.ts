@@ -1,4 +1,4 @@
-/** Lost majorities and stopped nodes around a slot migration (docs/decisions/0115-changing-shards.md). */
+/** Lost majorities and stopped nodes around a slot migration (docs/design/moving-keys.md#slot-migrations). */
 import { expect, test } from 'vitest';
 
 import { recoverMetaOf } from '../worlds/offline-edits.js';

@@ -1,4 +1,4 @@
-/** A slot migration commits in slices, and keeps them (docs/decisions/0135-migration-slices.md). */
+/** A slot migration commits in slices, and keeps them (docs/design/moving-keys.md#slices). */
 import { expect, test } from 'vitest';
 
 import { must, slotCountOf } from '../../../src/foundation/base/index.js';

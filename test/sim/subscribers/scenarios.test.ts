@@ -1,4 +1,4 @@
-/** A subscriber gets every message or loses its connection, and keeps it if only other nodes fail (decision 0159). */
+/** A subscriber gets every message or loses its connection, and keeps it if only other nodes fail (docs/design/reads.md#pubsub). */
 import { expect, test } from 'vitest';
 
 import { SUBSCRIBER_SCENARIOS } from './scenarios.js';

@@ -1,4 +1,4 @@
-/** Faults after which a subscriber must have every message or be closed, and faults that must close nobody (decision 0159). */
+/** Faults after which a subscriber must have every message or be closed, and faults that must close nobody (docs/design/reads.md#pubsub). */
 import assert from 'node:assert/strict';
 
 import { Prng } from '../../../src/foundation/base/index.js';

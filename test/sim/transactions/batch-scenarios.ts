@@ -1,4 +1,4 @@
-/** Many clients' cross-shard requests on one node, which share batches (docs/decisions/0138-transaction-batches.md). */
+/** Many clients' cross-shard requests on one node, which share batches (docs/design/transactions.md#batches). */
 import assert from 'node:assert/strict';
 import { must } from '../../../src/foundation/base/index.js';
 import { isBatch, Op } from '../../../src/shard/protocol/index.js';

@@ -1,6 +1,6 @@
 /**
  * FLUSHALL and FLUSHDB on a `forward` listener, which are transactions on all shards
- * (docs/decisions/0116-transactions-across-shards.md#whole-shards). flushes.test.ts runs these scenarios on the unmodified
+ * (docs/design/transactions.md#whole-shards). flushes.test.ts runs these scenarios on the unmodified
  * source, and the `transaction` arena runs them on mutants.
  */
 import assert from 'node:assert/strict';

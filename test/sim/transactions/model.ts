@@ -1,5 +1,5 @@
 /**
- * A small model of transactions across shards (docs/decisions/0116-transactions-across-shards.md) during a slot
+ * A small model of transactions across shards (docs/design/transactions.md#across-shards) during a slot
  * migration.
  *
  * A shard is one state machine, since Raft is checked elsewhere; a new leader loses only its lock queue. Any request can be

@@ -1,4 +1,4 @@
-/** What a connection's order across shards costs, and who pays (docs/decisions/0001-order-and-batching.md). */
+/** What a connection's order across shards costs, and who pays (docs/design/requests.md#order). */
 import { expect, test } from 'vitest';
 
 import { must } from '../../../src/foundation/base/index.js';

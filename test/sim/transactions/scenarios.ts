@@ -1,6 +1,6 @@
 /**
  * Cross-shard transactions on complete nodes, with a fault at one chosen step
- * (docs/decisions/0116-transactions-across-shards.md). scenarios.test.ts runs them on the unmodified source, and the
+ * (docs/design/transactions.md#across-shards). scenarios.test.ts runs them on the unmodified source, and the
  * `transaction` arena runs them on mutants.
  */
 import assert from 'node:assert/strict';

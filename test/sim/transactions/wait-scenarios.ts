@@ -1,4 +1,4 @@
-/** A command that waits for a lock or for memory holds up only its own client (docs/decisions/0179-waits.md). */
+/** A command that waits for a lock or for memory holds up only its own client (docs/design/requests.md#waiting-at-the-leader). */
 import assert from 'node:assert/strict';
 import { multi } from '../../../chaos/workloads/workload.js';
 import { must } from '../../../src/foundation/base/index.js';

@@ -55,7 +55,7 @@ interface Pending {
 
 /**
  * A client of one node. It submits commands with the same flags as a gateway
- * (docs/decisions/0001-order-and-batching.md).
+ * (docs/design/requests.md#order).
  */
 class Connection {
   private readonly sink = new RecordingSink();

@@ -1,7 +1,7 @@
 // oxlint-disable typescript/no-require-imports -- `--require` needs CommonJS
 /**
  * Makes a Node.js process on Linux behave like one on macOS or Windows, as far as JavaScript can
- * (docs/decisions/0121-platforms.md). Child processes inherit the simulation through the environment:
+ * (docs/design/cluster.md#platforms). Child processes inherit the simulation through the environment:
  *
  *   QUORATE_SIMULATED_PLATFORM=win32 NODE_OPTIONS="--require $PWD/test/support/platforms/preload.cjs" npm start
  *

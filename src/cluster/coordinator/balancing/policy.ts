@@ -1,5 +1,5 @@
 /**
- * Decides the next change based on load and size (docs/decisions/0114-balancing.md). In order of preference, it moves a
+ * Decides the next change based on load and size (docs/design/moving-keys.md#balancing). In order of preference, it moves a
  * leader, moves a replica, splits a shard, or merges two shards. Pure: it takes the meta group's state, the leaders'
  * reports and the time, and returns at most one decision.
  *

@@ -1,10 +1,10 @@
 /**
  * Decides the next step of a move, which adds or removes replicas of one Raft group
- * (docs/decisions/0016-coordinator.md). The step is a pure function of the phase that the meta group has committed and
+ * (docs/design/cluster.md#the-coordinator). The step is a pure function of the phase that the meta group has committed and
  * the state that the group reports. The coordinator keeps requesting the next step until the move is finished. If the
  * coordinator dies, the next one may repeat a step, so every step must be idempotent.
  *
- * In a recovery (docs/decisions/0018-lost-majority.md), the group has no leader to query. Instead, the coordinator
+ * In a recovery (docs/design/cluster.md#lost-majorities), the group has no leader to query. Instead, the coordinator
  * orders the surviving replica's node to create a successor, which is that replica under a new id. It repeats the order
  * until the meta group lists the successor as a member.
  */

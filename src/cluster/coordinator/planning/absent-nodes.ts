@@ -112,7 +112,7 @@ const AWAY_MS = 24 * 3_600_000;
 const RETRY_MS = 1_000;
 
 /**
- * Makes the cluster forget members that are gone and hold no data (docs/decisions/0037-voters-and-members.md). A
+ * Makes the cluster forget members that are gone and hold no data (docs/design/cluster.md#forgotten-nodes). A
  * container without a volume joins as a new node every time it starts. Without this, the cluster would remember all of
  * those nodes, and every node would keep trying to connect to them.
  */

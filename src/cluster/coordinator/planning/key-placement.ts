@@ -1,6 +1,6 @@
 /**
  * Decides which automatic placements keep linked keys together, and in which slot
- * (docs/decisions/0136-automatic-placement.md). Pure.
+ * (docs/design/moving-keys.md#automatic-placement). Pure.
  *
  * The placements that share a slot are a *group*, and move together. `withLink` gives a group that is free to go anywhere
  * a provisional slot of `SLOT_COUNT` or more, which `chooseHomes` replaces.

@@ -1,5 +1,5 @@
 /**
- * Finds the plans that are needed now (docs/decisions/0016-coordinator.md): to empty leaving nodes, give shards the
+ * Finds the plans that are needed now (docs/design/cluster.md#the-coordinator): to empty leaving nodes, give shards the
  * right number of replicas, resize the meta group, and rebalance nodes. This is a pure function of the meta group's
  * state and the nodes' health. Once the plans are done, it finds nothing more to do.
  */

@@ -16,10 +16,10 @@ import { reject, type PlanDecision } from './admin-requests.js';
 
 // ---- lost majority ----------------------------------------------------------------------------------------------
 //
-// Decides whether a shard can be recovered from one of its replicas (docs/decisions/0018-lost-majority.md), and
+// Decides whether a shard can be recovered from one of its replicas (docs/design/cluster.md#lost-majorities), and
 // describes what would be lost. This is a pure function of the reports from the replicas that respond.
 
-/** A halted replica, as its node reports it (docs/decisions/0073-apply-failures.md). */
+/** A halted replica, as its node reports it (docs/design/raft.md#apply-failures). */
 export interface HaltReport extends Halt {
   /**
    * - `halted`: The replica still takes part in Raft.
@@ -154,7 +154,7 @@ export type SkipDecision =
   | { readonly request: SkippedRequest | null; readonly losses: readonly string[] };
 
 /**
- * Decides whether a request that threw while being applied may be skipped (docs/decisions/0073-apply-failures.md). A
+ * Decides whether a request that threw while being applied may be skipped (docs/design/raft.md#apply-failures). A
  * skipped request gets an error reply instead of running. This is a pure function of the replicas' reports.
  *
  * Invariant: a skip is allowed only if every replica has halted without getting past the request. The only exceptions

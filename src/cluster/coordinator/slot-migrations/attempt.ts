@@ -1,5 +1,5 @@
 /**
- * One attempt at a slice of a slot migration (docs/decisions/0110-slot-migration.md), from the first batch until all
+ * One attempt at a slice of a slot migration (docs/design/moving-keys.md#slot-migrations), from the first batch until all
  * shards are prepared to commit. A slot migration moves keys from source shards to target shards, and is recorded in the
  * meta group as a *plan*.
  *
@@ -11,10 +11,10 @@
  * A round reads a batch from some of the sources, and writes its records to their targets. A target may have several
  * batches in flight (copy-pace.ts). Each command is retried until it has a result. After any failure, the next attempt
  * scans its sources from the beginning. For a placement change it *resumes* the copy: the targets keep their keys, and get
- * only those that differ (docs/decisions/0135-migration-slices.md).
+ * only those that differ (docs/design/moving-keys.md#slices).
  *
  * The shards' times can differ after clocks were wrong. The attempt then converts all expiries by the difference that it
- * found in step 1, and commits only if step 4 finds the same (docs/decisions/0038-wrong-clocks.md).
+ * found in step 1, and commits only if step 4 finds the same (docs/design/time.md).
  */
 import {
   assert,

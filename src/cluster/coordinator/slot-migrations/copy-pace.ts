@@ -1,5 +1,5 @@
 /**
- * Decides how fast a slot migration copies (docs/decisions/0135-migration-slices.md). Pure.
+ * Decides how fast a slot migration copies (docs/design/moving-keys.md#slices). Pure.
  *
  * The copy normally sends one small batch at a time and rests in between, so that clients hardly notice it. It also has
  * a *least speed*, which rises as the source approaches the size limit. While the copy is behind that speed, it sends

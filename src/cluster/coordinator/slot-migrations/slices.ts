@@ -1,5 +1,5 @@
 /**
- * Chooses how many slots a slot migration commits at a time (docs/decisions/0135-migration-slices.md). Pure.
+ * Chooses how many slots a slot migration commits at a time (docs/design/moving-keys.md#slices). Pure.
  *
  * A small slice needs little spare memory, and loses little when it is interrupted. But every slice costs two passes over
  * all of the source's keys, and a short pause of its clients.

@@ -1,5 +1,5 @@
 /**
- * A slot migration moves keys from source shards to target shards (docs/decisions/0110-slot-migration.md). This file
+ * A slot migration moves keys from source shards to target shards (docs/design/moving-keys.md#slot-migrations). This file
  * drives the active slot migration through its phases, and retires shards that were merged into others. Each step is
  * committed in the meta group before it is acted on. If the coordinator changes during an attempt to copy the keys
  * (attempt.ts), the new coordinator copies the current slice (slices.ts) again.
@@ -255,7 +255,7 @@ export class SlotMigrationDriver {
    * migration's commit that the map doesn't have. If that commit belongs to the active plan, the coordinator commits
    * the slot migration in the meta group again. If it belongs to another plan, only a newer shard map can tell the meta
    * group what changed, so the coordinator waits until some node sends such a map
-   * (docs/decisions/0115-changing-shards.md).
+   * (docs/design/moving-keys.md#slot-migrations).
    */
   private confirmOwnership(state: MetaState, plan: SlotMigrationPlan | undefined): void {
     const { ports } = this;

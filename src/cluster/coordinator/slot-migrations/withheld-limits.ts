@@ -1,6 +1,6 @@
 /**
  * A slot migration may leave a shard above its part of a prefix's limit. The other shard then withholds as much of its own
- * part. This returns those bytes once the excess is gone (docs/decisions/0183-what-is-evictable.md#prefix-limits).
+ * part. This returns those bytes once the excess is gone (docs/design/memory.md#prefix-limits).
  *
  * An excess can't grow, so a leader may answer from its applied state, which lets idle shards quiesce. Results and commands
  * carry the shard's epoch, so a late one has no effect after another migration.

@@ -2162,7 +2162,7 @@ export interface CutShard {
   readonly leader: number;
   /** True if a running slot migration is about to give the shard its first slots. */
   readonly isFilling: boolean;
-  /** The cross-shard transactions that are prepared in this shard and already committed in their primary shard. The primary shard decides a transaction's outcome. Each ID has the form COORDINATOR-SEQUENCE, where COORDINATOR identifies the process that runs the transaction (see docs/decisions/0116-transactions-across-shards.md). */
+  /** The cross-shard transactions that are prepared in this shard and already committed in their primary shard. The primary shard decides a transaction's outcome. Each ID has the form COORDINATOR-SEQUENCE, where COORDINATOR identifies the process that runs the transaction (see docs/design/transactions.md#across-shards). */
   readonly committed: readonly string[];
   readonly skipped: readonly CutSkipped[];
 }
@@ -5390,7 +5390,7 @@ export const CONTROL_SERVICE = {
   /** Nodes only. Like StoreUsers, for the table of function libraries. */
   storeFunctions: { path: '/quorate.v1.Control/StoreFunctions', request: STORE_FUNCTIONS_REQUEST, response: STORE_FUNCTIONS_RESPONSE },
   status: { path: '/quorate.v1.Control/Status', request: STATUS_REQUEST, response: STATUS_RESPONSE },
-  /** Returns what this node knows about why a key is missing, such as recent requests to delete it. See docs/decisions/0050-who-deleted.md. */
+  /** Returns what this node knows about why a key is missing, such as recent requests to delete it. See docs/design/cluster.md#who-deleted-a-key. */
   traceKey: { path: '/quorate.v1.Control/TraceKey', request: TRACE_KEY_REQUEST, response: TRACE_KEY_RESPONSE },
   /** Checks whether every group would keep its quorum if a node stopped. Works on any member, even without a coordinator. */
   canStop: { path: '/quorate.v1.Control/CanStop', request: CAN_STOP_REQUEST, response: CAN_STOP_RESPONSE },
@@ -5401,7 +5401,7 @@ export const CONTROL_SERVICE = {
   audit: { path: '/quorate.v1.Control/Audit', request: AUDIT_REQUEST, response: AUDIT_RESPONSE },
   /** Returns this node's recent load, how much data it holds, and its metrics. Not forwarded. */
   nodeLoad: { path: '/quorate.v1.Control/NodeLoad', request: NODE_LOAD_REQUEST, response: NODE_LOAD_RESPONSE },
-  /** Nodes only. Stops a replica that failed a consistency check. See docs/decisions/0060-replicas-check-each-other.md. */
+  /** Nodes only. Stops a replica that failed a consistency check. See docs/design/raft.md#replica-checks. */
   fence: { path: '/quorate.v1.Control/Fence', request: FENCE_REQUEST, response: FENCE_RESPONSE },
   /** Makes every replica of a shard write a checkpoint. */
   checkpoint: { path: '/quorate.v1.Control/Checkpoint', request: CHECKPOINT_REQUEST, response: CHECKPOINT_RESPONSE },
@@ -5409,11 +5409,11 @@ export const CONTROL_SERVICE = {
   writeCheckpoint: { path: '/quorate.v1.Control/WriteCheckpoint', request: WRITE_CHECKPOINT_REQUEST, response: WRITE_CHECKPOINT_RESPONSE },
   /** Erases deleted values from the files of all nodes (see docs/operations/erasure.md). Returns their progress at once. */
   erase: { path: '/quorate.v1.Control/Erase', request: ERASE_REQUEST, response: ERASE_RESPONSE },
-  /** Nodes only. Sent by the coordinator to a group's leader. See docs/decisions/0016-coordinator.md. */
+  /** Nodes only. Sent by the coordinator to a group's leader. See docs/design/cluster.md#the-coordinator. */
   order: { path: '/quorate.v1.Control/Order', request: ORDER_REQUEST, response: ORDER_RESPONSE },
   /** Nodes only, used by BackupCut. Sent to each node that leads a shard. */
   cutStep: { path: '/quorate.v1.Control/CutStep', request: CUT_STEP_REQUEST, response: CUT_STEP_RESPONSE },
-  /** The remaining calls implement `quorate backup` and `quorate restore`. Nodes don't forward them, so each must be sent to the right node. See docs/decisions/0055-backups.md and docs/decisions/0056-restores.md.  BackupBegin is sent to the meta group's leader. It either rejects the backup or returns the timestamp for the backup's name. */
+  /** The remaining calls implement `quorate backup` and `quorate restore`. Nodes don't forward them, so each must be sent to the right node. See docs/design/copies.md and docs/design/copies.md#restores.  BackupBegin is sent to the meta group's leader. It either rejects the backup or returns the timestamp for the backup's name. */
   backupBegin: { path: '/quorate.v1.Control/BackupBegin', request: BACKUP_BEGIN_REQUEST, response: BACKUP_BEGIN_RESPONSE },
   /** Sent to the meta group's leader. Takes a cut, which is the position of every shard at a single point in time. */
   backupCut: { path: '/quorate.v1.Control/BackupCut', request: BACKUP_CUT_REQUEST, response: BACKUP_CUT_RESPONSE },
@@ -5426,7 +5426,7 @@ export const CONTROL_SERVICE = {
   /** Sent to the meta group's leader. BackupDone records a completed backup. ArchiveProgress records the latest cut of an archive (a continuous backup). */
   backupDone: { path: '/quorate.v1.Control/BackupDone', request: LAST_BACKUP, response: BACKUP_DONE_RESPONSE },
   archiveProgress: { path: '/quorate.v1.Control/ArchiveProgress', request: ARCHIVED_CUT, response: BACKUP_DONE_RESPONSE },
-  /** Sent to the meta group's leader. Takes, renews or releases a hold. A restore uses a hold to delay slot migrations, which are splits, merges and other moves of keys between shards. See docs/decisions/0115-changing-shards.md. */
+  /** Sent to the meta group's leader. Takes, renews or releases a hold. A restore uses a hold to delay slot migrations, which are splits, merges and other moves of keys between shards. See docs/design/moving-keys.md#slot-migrations. */
   holdSlotMigrations: { path: '/quorate.v1.Control/HoldSlotMigrations', request: HOLD_REQUEST, response: HOLD_RESPONSE },
   /** Reads the state of a restore on any node, or changes it on the meta group's leader. */
   restoreState: { path: '/quorate.v1.Control/RestoreState', request: RESTORE_STATE_REQUEST, response: RESTORE_STATE_RESPONSE },

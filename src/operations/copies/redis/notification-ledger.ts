@@ -1,6 +1,6 @@
 /**
  * Holds a Redis server's keyspace notifications against the writes that it has counted, because a managed service
- * hides which classes of notifications are enabled (docs/decisions/0058-import-and-follow.md#accounting-for-notifications).
+ * hides which classes of notifications are enabled (docs/design/copies.md#notifications).
  *
  * A write that changes nothing sends no notification. So a class that has been heard and then stays *silent* proves
  * nothing either way, and its next notification clears the doubt. Any other write without a notification is *missed*.

@@ -1,6 +1,6 @@
 /**
  * Tells from the counters in INFO what a Redis server has done between two polls, and which keyspace notifications that
- * should have caused (docs/decisions/0058-import-and-follow.md#accounting-for-notifications).
+ * should have caused (docs/design/copies.md#notifications).
  */
 import { COMMANDS } from '../../../shard/kv/index.js';
 import { listOf, textOf, type RedisConnection } from './redis-connection.js';

@@ -1,5 +1,5 @@
 /**
- * The format of everything that is encrypted at rest (docs/decisions/0152-encryption-at-rest.md):
+ * The format of everything that is encrypted at rest (docs/design/security.md#encryption-at-rest):
  *
  *   8 bytes key id | 16 bytes salt | u32 counter | ciphertext | 16 bytes tag
  *

@@ -11,7 +11,7 @@ import { SECRET_STAGES, type SecretStage } from '../../../foundation/ports/index
 // ---- key offer --------------------------------------------------------------------------------------------------
 //
 // A key offer is the first message that each side sends on a connection between nodes. The two offers determine which
-// key both sides must prove that they have (docs/decisions/0046-cluster-secret.md). An offer contains no secrets. Its
+// key both sides must prove that they have (docs/design/security.md#node-authentication). An offer contains no secrets. Its
 // layout is in docs/internals/formats-wire.md.
 
 /**

@@ -11,9 +11,9 @@
  *   stream       a message about a long result (server/gateway/streams/result-streams.ts)
  *
  * If the highest bit of a request's length is set, the command is preceded by the client request's trace context as a
- * string16 (docs/decisions/0066-traces.md).
+ * string16 (docs/design/cluster.md#traces-and-logs).
  *
- * `queueId` is a number that identifies the client's connection (docs/decisions/0116-transactions-across-shards.md).
+ * `queueId` is a number that identifies the client's connection (docs/design/transactions.md#across-shards).
  *
  * The other frame kinds are described below, next to their encoders.
  *
@@ -402,7 +402,7 @@ export interface BusFrameVisitor {
 
 /**
  * Writes cluster bus frames, which carry small node-to-node messages that aren't resent if they are lost
- * (docs/decisions/0043-messages-between-clients.md).
+ * (docs/design/reads.md#the-cluster-bus).
  *
  *   u8 version | u8 13 | u32 number | u32 count | (u8 topic | u32 length | message)…
  *
@@ -441,7 +441,7 @@ function readBusFrame(r: ByteReader, visitor: BusFrameVisitor): void {
 // ---- relay frames -----------------------------------------------------------------------------------------------
 //
 // These frames relay commands and their results through a third node when two nodes can't reach each other directly
-// (docs/decisions/0023-relaying.md).
+// (docs/design/requests.md#relays).
 //
 //   relayed       u8 version | u8 10 | u32 from | u32 to | u32 batch | u32 length | request or response
 //   undelivered   u8 version | u8 11 | u32 to | u32 batch
@@ -510,7 +510,7 @@ function readUndelivered(r: ByteReader, visitor: RelayVisitor): void {
 //   uses          see uses-frame.ts
 //   leaving       u32 node                                                 the node is shutting down and won't lead
 //   reachability  u32 count | (u32 node | u64 boot number | u32 sequence | u32 count | u32 unreachable node…)…
-//   addresses     u32 count                                                (docs/decisions/0028-changed-addresses.md)
+//   addresses     u32 count                                                (docs/design/cluster.md#changed-addresses)
 //                 | (u32 node | u64 boot number | string16 gRPC | string16 peer | string16 RESP
 //                    | string16 RESP with redirects | string16 HTTP)…
 

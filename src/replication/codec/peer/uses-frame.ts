@@ -1,6 +1,6 @@
 /**
  * The body of a `uses` frame, with which a shard's replicas tell each other which keys are used
- * (docs/decisions/0010-eviction.md). `table` is 0 for the shard's own table, or identifies a prefix rule's.
+ * (docs/design/memory.md#eviction). `table` is 0 for the shard's own table, or identifies a prefix rule's.
  *
  *   u32 group | u8 topic | …
  *   0 reads      u32 table | u32 count | u32 hash…

@@ -1,5 +1,5 @@
 /**
- * The checkpoints and the log of a shard's replica with `--storage memory` (docs/decisions/0184-declared-caches.md).
+ * The checkpoints and the log of a shard's replica with `--storage memory` (docs/design/storage.md#in-memory-storage).
  *
  * Such a replica never restarts, so it has no checkpoint to recover from, and drops entries soon after it has applied
  * them. It writes a checkpoint only for a follower or a request, and deletes it afterward. It keeps older entries only

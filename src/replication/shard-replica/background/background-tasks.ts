@@ -173,7 +173,7 @@ function stepsToReap(item: Item, nowMs: number): number {
 
 /**
  * Builds the commands that key prefix rules need: scans of existing keys, and evictions for prefixes that exceed their
- * limits (docs/decisions/0047-rules-by-prefix.md). The rules are served round-robin.
+ * limits (docs/design/memory.md#prefix-rules). The rules are served round-robin.
  */
 class RuleEnforcement implements BackgroundTask {
   private turn = 0;
@@ -219,7 +219,7 @@ class RuleEnforcement implements BackgroundTask {
 }
 
 /**
- * Moves recently used cold items back into memory (docs/decisions/0059-cold-tier.md). This happens at most once per
+ * Moves recently used cold items back into memory (docs/design/storage.md#cold-tier). This happens at most once per
  * tick, so that reads add little to the log. A lost command isn't retried, because the next access requests the
  * promotion again.
  */
@@ -244,7 +244,7 @@ class Promotion implements BackgroundTask {
 }
 
 /**
- * Drops the keys that the shard stores but doesn't own (docs/decisions/0110-slot-migration.md). The cursor is part of
+ * Drops the keys that the shard stores but doesn't own (docs/design/moving-keys.md#slot-migrations). The cursor is part of
  * the shard's state, so all commands are the same, and those that come after the last key do nothing.
  */
 class OrphanRemoval implements BackgroundTask {

@@ -1,5 +1,5 @@
 /**
- * Paces the cleanup that a shard's leader proposes on its own (docs/decisions/0167-background-work.md). The leader adds
+ * Paces the cleanup that a shard's leader proposes on its own (docs/design/memory.md#background-work). The leader adds
  * one batch to each write of its log, without waiting for the earlier batches to commit. While clients write, it adds as
  * much work again as their writes took.
  *

@@ -23,7 +23,7 @@ const RESUMABLE_REDELIVER_AFTER_MS = 60_000;
 
 /**
  * Proposes undoing the unacknowledged pops of sessions that have stopped reporting
- * (docs/decisions/0106-undelivered-pops.md). A new leader restarts the timeout on its own clock, so after an outage every
+ * (docs/design/sessions.md#pops). A new leader restarts the timeout on its own clock, so after an outage every
  * node gets the full period to acknowledge its pops.
  */
 export class Redelivery implements CommandSink {

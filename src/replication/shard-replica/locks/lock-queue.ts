@@ -1,6 +1,6 @@
 /**
  * Queues commands that conflict with the locks of cross-shard transactions, before they reach the log or the read queue
- * (docs/decisions/0116-transactions-across-shards.md). Only a leader uses this queue, and only while its shard has
+ * (docs/design/transactions.md#across-shards). Only a leader uses this queue, and only while its shard has
  * locks or is about to have some.
  *
  * A *connection queue* is the sequence of commands from one connection. A `prepare` is a transaction coordinator's

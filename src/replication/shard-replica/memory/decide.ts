@@ -1,5 +1,5 @@
 /**
- * Decides what happens to a write that needs memory (docs/decisions/0011-budgets.md). `decide` is pure: it reads only its
+ * Decides what happens to a write that needs memory (docs/design/memory.md#admission). `decide` is pure: it reads only its
  * arguments, and changes nothing. write-admission.ts acts on the result.
  *
  * A write gets OOM (`OUT_OF_MEMORY`) if it doesn't fit into its shard's budget, evictions can't make room, and the node has
@@ -81,7 +81,7 @@ const OUTCOMES = {
   // These wait for up to `LONG_WAIT_MS`.
   /** One entry evicts only so many items, and the search for a few evictable keys takes several turns. */
   evictions: 'wait',
-  /** The writes in flight may add much less than they have reserved (docs/decisions/0182-real-growth.md). */
+  /** The writes in flight may add much less than they have reserved (docs/design/memory.md#real-growth). */
   realGrowth: 'wait',
   /** A large write may add much less than its bound. A trial run tells, but only while no other write is in flight. */
   trialRun: 'wait',

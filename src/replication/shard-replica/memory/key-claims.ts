@@ -1,6 +1,6 @@
 /**
  * What the writes in flight add to a shard, given the values that their keys already have
- * (docs/decisions/0182-real-growth.md).
+ * (docs/design/memory.md#real-growth).
  *
  * A write *claims* the size that its key may have afterward. Memory is reserved only for the part of that size which
  * neither the stored value nor an earlier claim covers. A command ahead of the write may delete or shorten the value,

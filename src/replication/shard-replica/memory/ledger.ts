@@ -136,7 +136,7 @@ export function canEvictEnough(need: Amounts, ledger: Ledger): boolean {
   return lackedBytes === 0 || lackedBytes <= ledger.evictableBytes - ledger.bytes.freed;
 }
 
-// ---- growth that may not happen (docs/decisions/0182-real-growth.md) ---------------------------------------------
+// ---- growth that may not happen (docs/design/memory.md#real-growth) ---------------------------------------------
 
 /** Whether the applied state is what a write that is admitted now will find. */
 export function isNextWrite(ledger: Ledger): boolean {

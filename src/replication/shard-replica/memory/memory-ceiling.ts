@@ -1,6 +1,6 @@
 /**
  * A leader's limit on its shard's size while one of the shard's nodes is near its container's memory limit
- * (docs/decisions/0165-memory-limit.md). Unlike the budget, the ceiling isn't part of the shard's state.
+ * (docs/design/memory.md#the-containers-limit). Unlike the budget, the ceiling isn't part of the shard's state.
  *
  * Leadership doesn't move away from that node, because a follower needs as much memory as a leader. Only a leader that sees
  * the pressure become critical evicts for it, so that elections don't empty a cache.

@@ -1,5 +1,5 @@
 /**
- * Finds out how much memory writes need (docs/decisions/0182-real-growth.md). Each way costs more than the one before it,
+ * Finds out how much memory writes need (docs/design/memory.md#real-growth). Each way costs more than the one before it,
  * and gives a lower figure:
  *
  *   an upper bound   follows from the commands' arguments, whatever their keys contain

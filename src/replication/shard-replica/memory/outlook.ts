@@ -11,7 +11,7 @@ export interface PossibleBudget extends BudgetLimits {
   readonly obtainableBytes: number;
 }
 
-/** Whether the shard's budget may grow (docs/decisions/0181-memory-shares.md). */
+/** Whether the shard's budget may grow (docs/design/memory.md#shares). */
 export interface Outlook {
   /**
    * The node's memory beyond this shard's budget. While other shards can free some, a write waits for it instead of

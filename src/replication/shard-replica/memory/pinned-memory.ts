@@ -1,5 +1,5 @@
 /**
- * A checkpoint in progress keeps overwritten items in memory (docs/decisions/0011-budgets.md). With those items, a shard
+ * A checkpoint in progress keeps overwritten items in memory (docs/design/memory.md#admission). With those items, a shard
  * may exceed its budget by `pinnedBytesMax`. Beyond that, a leader's writes wait for the checkpoint, and so do a
  * follower's committed entries.
  */

@@ -1,5 +1,5 @@
 /**
- * Before a leader appends a write, it checks that the write fits into the shard's memory (docs/decisions/0011-budgets.md).
+ * Before a leader appends a write, it checks that the write fits into the shard's memory (docs/design/memory.md#admission).
  * The rules are in decide.ts. This class takes each write through these steps, and builds the entries:
  *
  *   waiting-line.ts     every batch joins the line, and normally leaves it in the same call

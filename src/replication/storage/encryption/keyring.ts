@@ -1,5 +1,5 @@
 /**
- * The keys of an encrypted data directory (docs/decisions/0152-encryption-at-rest.md).
+ * The keys of an encrypted data directory (docs/design/security.md#encryption-at-rest).
  *
  * Invariants: a data key is durable before anything is encrypted with it, and stays so until no file needs it.
  */

@@ -1,7 +1,7 @@
 /**
  * The log's recent changes are kept in memory and in a write-ahead file, the journal. A drain writes them to the
  * LevelDB stores, so that their space in the journal can be reused. A drain also deletes old generations. A generation
- * is one of the stores that hold log entries (docs/decisions/0098-raft-log.md). A drain has these steps,
+ * is one of the stores that hold log entries (docs/design/storage.md#the-log). A drain has these steps,
  * and it is safe to crash after any of them:
  *
  *   1. Write the entries to the current generation, and sync it.

@@ -1,5 +1,5 @@
 /**
- * Generations are the LevelDB stores that hold the log's entries (docs/decisions/0098-raft-log.md). Only
+ * Generations are the LevelDB stores that hold the log's entries (docs/design/storage.md#the-log). Only
  * the current generation is written to, with ascending keys. Older generations are called closed. Their stores are
  * opened on demand for reading, and each is deleted as a whole.
  *

@@ -1,6 +1,6 @@
 /**
  * The write-ahead journal, a preallocated file that is used as a ring buffer
- * (docs/decisions/0098-raft-log.md). Log changes are written to it in batches. A drain later writes the
+ * (docs/design/storage.md#the-log). Log changes are written to it in batches. A drain later writes the
  * same changes to LevelDB, which frees their space in the journal (drains.ts).
  *
  * Invariants:

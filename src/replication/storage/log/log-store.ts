@@ -1,5 +1,5 @@
 /**
- * Stores the logs of all of a node's groups (docs/decisions/0098-raft-log.md). Every change takes effect
+ * Stores the logs of all of a node's groups (docs/design/storage.md#the-log). Every change takes effect
  * in memory immediately and is added to the open batch. `flush` makes that batch durable for all groups at once
  * (log-writer.ts).
  */

@@ -66,7 +66,7 @@ export class LogWriter {
   readonly records: RecordWriter;
   /**
    * Set if the open batch contains anything other than client writes, so that it must be fsynced even with `log.sync`
-   * off (docs/decisions/0034-without-fsync.md).
+   * off (docs/design/storage.md#writes-without-fsync).
    */
   mustSync = false;
   writing = false;

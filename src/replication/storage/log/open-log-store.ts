@@ -14,7 +14,7 @@
  *   6. Create the journal and watermark files if necessary. Creating them earlier would hide that they were missing.
  *
  * With a new encryption key, the key is stored before step 5, which then rewrites every record, and the journal is
- * zeroed after step 6 (docs/decisions/0152-encryption-at-rest.md).
+ * zeroed after step 6 (docs/design/security.md#encryption-at-rest).
  */
 import { KNOWN_VERSIONS, type MetricsRegistry, type VersionRange } from '../../../foundation/base/index.js';
 import type {

@@ -1,6 +1,6 @@
 /**
  * Detects a power loss that happened while client writes weren't being fsynced (`log.sync` off). The most recently
- * acknowledged writes may then be missing (docs/decisions/0034-without-fsync.md). Detection uses the operating system's
+ * acknowledged writes may then be missing (docs/design/storage.md#writes-without-fsync). Detection uses the operating system's
  * boot id, which changes on every reboot. If only the process was killed, its writes are still in the page cache.
  * On a system without a boot id, a loss is detected from the leader's messages (replication/group/lost-entries.ts).
  *

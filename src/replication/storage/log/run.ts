@@ -1,5 +1,5 @@
 /**
- * The log store tracks entries in runs (docs/decisions/0098-raft-log.md). A run is a range of
+ * The log store tracks entries in runs (docs/design/storage.md#the-log). A run is a range of
  * consecutive entries from one group and one term. Its entries are stored in packs
  * (replication/codec/disk/entry-pack.ts).
  *

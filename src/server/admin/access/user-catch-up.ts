@@ -1,5 +1,5 @@
 /**
- * Gets a restarted node the users that changed while it was down (docs/decisions/0045-users.md). Gossip would bring
+ * Gets a restarted node the users that changed while it was down (docs/design/security.md#users). Gossip would bring
  * them too, but only once the node has read its checkpoints, and no sooner than its clients' commands reach their shards.
  */
 import { EMPTY_BYTES, type NodeId } from '../../../foundation/base/index.js';

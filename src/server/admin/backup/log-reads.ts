@@ -1,6 +1,6 @@
 /**
  * Serves the local replicas' committed entries to backups, and retains the entries that backups haven't read yet
- * (docs/decisions/0055-backups.md).
+ * (docs/design/copies.md).
  */
 import {
   APPENDED_ENTRY_BYTES_MAX,

@@ -1,6 +1,6 @@
 /**
  * Stores a restore's state in the meta group, writes its keys to the shards, and determines whether clients are
- * rejected in the meantime (docs/decisions/0056-restores.md).
+ * rejected in the meantime (docs/design/copies.md#restores).
  */
 import { USER_TABLE, type UserTable } from '../../access/index.js';
 import {

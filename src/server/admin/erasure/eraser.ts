@@ -1,6 +1,6 @@
 /**
  * Erases deleted values from this node's files, for `erase.withinMs` and `quorate erase`
- * (docs/decisions/0153-erasure.md). First each replica replaces its checkpoints (replica-erasure.ts). Then the files that
+ * (docs/design/security.md#erasure). First each replica replaces its checkpoints (replica-erasure.ts). Then the files that
  * the replicas share, the log and the cold tier, are purged. No progress is stored, so a restarted node starts over.
  */
 import {

@@ -1,5 +1,5 @@
 /**
- * Removes deleted values from one replica's checkpoints and log (docs/decisions/0153-erasure.md). A pass has these steps:
+ * Removes deleted values from one replica's checkpoints and log (docs/design/security.md#erasure). A pass has these steps:
  *
  *   1. Catch up with the leader, so that every earlier deletion is applied.
  *   2. Wait a while for the values that the state still retains, such as expired keys and stored replies.

@@ -1,6 +1,6 @@
 /**
  * The generic call, which runs a script or any registered data command that has keys
- * (docs/decisions/0097-generic-call.md). The command gets the same checks as one from a Redis client, and its result is
+ * (docs/design/clients.md#the-generic-call). The command gets the same checks as one from a Redis client, and its result is
  * converted to a `Reply`. Nothing here is specific to a particular data command.
  *
  * The client's guess of the first key is checked by comparing keys and not shards, so the check doesn't depend on the

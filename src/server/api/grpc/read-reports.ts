@@ -1,6 +1,6 @@
 /**
  * Decides which of a Pipeline's reads count toward the hit rate, and counts those that the client reports instead
- * (docs/decisions/0120-prefix-statistics.md).
+ * (docs/design/cluster.md#key-sampling).
  */
 import { CLUSTER_VERSION_8, isSdkKey } from '../../../foundation/base/index.js';
 import {

@@ -1,5 +1,5 @@
 /**
- * Sends a Pipeline stream's long replies in parts, as its client reads them (docs/decisions/0133-streamed-replies.md). Each
+ * Sends a Pipeline stream's long replies in parts, as its client reads them (docs/design/requests.md#long-replies). Each
  * part of a call's reply is a `Reply` of the kind `flat`, and each part of a transaction's is a `TransactionResult`.
  *
  * Invariant: the replies are sent one after the other, so the parts of two replies never alternate.

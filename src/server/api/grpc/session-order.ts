@@ -1,6 +1,6 @@
 /**
  * What a Pipeline stream adds to the writes of a client that sets `RequestHeader.order`
- * (docs/decisions/0112-clients-and-slot-migrations.md). It links each write to the one before it, makes the result of
+ * (docs/design/clients.md#order-and-retries). It links each write to the one before it, makes the result of
  * each `resolve` final, and closes the sessions of blocking calls.
  */
 import { ByteWriter, ERROR_REASONS, reasonFromNumber, SLOT_COUNT } from '../../../foundation/base/index.js';

@@ -1,6 +1,6 @@
 /**
  * Tracks the shards of one `Watch` call, and follows its keys as they move between shards
- * (docs/decisions/0048-watch.md#slot-migrations). It decides which shards to read and what to send to
+ * (docs/design/reads.md#slot-migrations). It decides which shards to read and what to send to
  * the client.
  *
  * A read of a shard's change feed stops just before a slot migration of

@@ -1,6 +1,6 @@
 /**
  * The `Watch` call. It decides when to read each shard's change feed, and sends the changes to the client
- * (docs/decisions/0048-watch.md).
+ * (docs/design/reads.md#watches).
  */
 import { KeyUse } from '../../access/index.js';
 import {
@@ -77,7 +77,7 @@ const TOO_MANY_QUERIES: Rejection = {
   message: 'the node is busy listing hot keys; retry shortly',
 };
 
-/** Tracks which keys are read most (docs/decisions/0157-sdk-prefetching.md). The keys don't include the prefix. */
+/** Tracks which keys are read most (docs/design/clients.md#near-caches). The keys don't include the prefix. */
 interface KeyUsage {
   hotKeys(prefix: Uint8Array, done: (keys: Uint8Array[]) => void): void;
   onNearHits(prefix: Uint8Array, keys: readonly Uint8Array[]): void;

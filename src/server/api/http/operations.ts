@@ -1,5 +1,5 @@
 /**
- * Runs operations of the CLI, such as `promote`, for an HTTP client (docs/decisions/0089-operations.md). This file, the
+ * Runs operations of the CLI, such as `promote`, for an HTTP client (docs/design/copies.md). This file, the
  * operations and the SDK are loaded on first use.
  */
 import { QuorateError } from '../../../foundation/base/index.js';

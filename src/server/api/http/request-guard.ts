@@ -1,5 +1,5 @@
 /**
- * Decides which requests may reach the API at all (docs/decisions/0062-http-api.md). The HTTP port is often exposed for
+ * Decides which requests may reach the API at all (docs/design/clients.md#http). The HTTP port is often exposed for
  * monitoring, and any web page can make a browser call it. Each function is pure, and returns why a request is
  * rejected, or '' if it is allowed.
  */

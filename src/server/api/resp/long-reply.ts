@@ -1,4 +1,4 @@
-/** A reply that is encoded a slice at a time, as its client reads it (docs/decisions/0133-streamed-replies.md). */
+/** A reply that is encoded a slice at a time, as its client reads it (docs/design/requests.md#long-replies). */
 import type { ByteReader, ByteWriter } from '../../../foundation/base/index.js';
 import type { SliceEncoder } from '../../gateway/port.js';
 import {

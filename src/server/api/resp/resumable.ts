@@ -1,5 +1,5 @@
 /**
- * The state of a resumable connection (docs/internals/resumable-connections.md). It numbers the commands, and decides
+ * The state of a resumable connection (docs/reference/resumable-connections.md). It numbers the commands, and decides
  * which of them get a stored reply, and when the client has to resend.
  *
  *   running --resend request--> discarding --SESSION CONTINUE--> running

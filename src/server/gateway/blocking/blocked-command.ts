@@ -1,5 +1,5 @@
 /**
- * Runs a blocking command as a loop on the client's node (docs/decisions/0107-blocking-commands.md). The loop has three
+ * Runs a blocking command as a loop on the client's node (docs/design/sessions.md#blocking-commands). The loop has three
  * kinds of steps:
  *
  *   check  a linearizable read that checks whether any key is ready

@@ -1,6 +1,6 @@
 /**
  * Queues the clients that are blocked (as in BLPOP) on the shards that this node leads, and wakes them in order
- * (docs/decisions/0107-blocking-commands.md). Each client is represented by a waiter, whose rank determines its place
+ * (docs/design/sessions.md#blocking-commands). Each client is represented by a waiter, whose rank determines its place
  * in the order. Nothing here is replicated. A wake-up is only a hint, after which the client's node sends an ordinary
  * command.
  *

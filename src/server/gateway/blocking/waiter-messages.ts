@@ -1,6 +1,6 @@
 /**
  * The messages between a node with blocked clients and the leaders of their shards
- * (docs/decisions/0107-blocking-commands.md).
+ * (docs/design/sessions.md#blocking-commands).
  *
  *   waiterPark     u32 waiter | u32 shard | u8 database | u64 rank | u32 count | value argument…
  *   waiterLeave    u32 waiter

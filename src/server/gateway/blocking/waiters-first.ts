@@ -1,5 +1,5 @@
 /**
- * Lets a shard's blocked clients go before later writes (docs/decisions/0107-blocking-commands.md). The leader holds
+ * Lets a shard's blocked clients go before later writes (docs/design/sessions.md#blocking-commands). The leader holds
  * back a write that may remove elements from a key while a blocked client may be about to get them. It exists only
  * while the shard has waiters (wait-queues.ts). It changes nothing but the moment at which a write enters the log.
  *

@@ -1,5 +1,5 @@
 /**
- * Takes apart and joins results of any size (docs/decisions/0133-streamed-replies.md#across-shards). Its methods pause
+ * Takes apart and joins results of any size (docs/design/requests.md#long-replies). Its methods pause
  * whenever they have done enough for one event loop turn.
  */
 import { assert, ByteReader, ByteWriter, EMPTY_BYTES, readU32 } from '../../../foundation/base/index.js';

@@ -1,6 +1,6 @@
 /**
  * When the link between two nodes is broken, sends forwarded commands and their responses through a third node, the
- * relay (docs/decisions/0023-relaying.md). Also acts as a relay for other nodes.
+ * relay (docs/design/requests.md#relays). Also acts as a relay for other nodes.
  *
  * Invariants: a frame passes through at most one relay. Only commands and their responses are relayed. No relay is used
  * while the direct link is open, or during the first second after it breaks.

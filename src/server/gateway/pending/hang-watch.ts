@@ -1,5 +1,5 @@
 /**
- * Notices commands that hang (docs/decisions/0177-one-verdict.md). They may never fail: a long request extends their
+ * Notices commands that hang (docs/design/cluster.md#health). They may never fail: a long request extends their
  * deadlines, and many clients give up before the node does.
  *
  * Commands have no arrival time, which would cost a clock reading each. They are numbered in arrival order, so it is

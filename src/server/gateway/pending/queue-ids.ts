@@ -1,4 +1,4 @@
-/** Assigns queue IDs to clients (docs/decisions/0179-waits.md). */
+/** Assigns queue IDs to clients (docs/design/requests.md#waiting-at-the-leader). */
 import { ADMIN_QUEUE, SHARED_QUEUE } from '../../../replication/group/index.js';
 import { QUEUE_ID_COUNT, type ClientQueue } from '../client-queue.js';
 

@@ -1,5 +1,5 @@
 /**
- * The one rule for deadlines (docs/decisions/0131-waiting-for-long-requests.md): a request times out after
+ * The one rule for deadlines (docs/design/requests.md#deadlines): a request times out after
  * `limits.requestTimeoutMs` without progress, or at its caller's own deadline. Each of these is progress:
  *
  * - Its shard is busy with a long request (busy-shards.ts).

@@ -1,6 +1,6 @@
 /**
  * Decides which commands may gather more of a reply that has to be complete before it can begin, such as that of KEYS
- * (docs/decisions/0133-streamed-replies.md#keys).
+ * (docs/design/requests.md#long-replies).
  */
 import type { ClientMemory } from '../../../foundation/base/index.js';
 

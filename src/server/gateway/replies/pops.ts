@@ -1,5 +1,5 @@
 /**
- * Decides whether each of a client's pops is delivered or requeued (docs/decisions/0106-undelivered-pops.md). The client's
+ * Decides whether each of a client's pops is delivered or requeued (docs/design/sessions.md#pops). The client's
  * window has one of these from its first pop on. A front end only reports what happens to the replies.
  *
  *   taken --encoded--> encoded --passed to the transport--> sent --written--> delivered

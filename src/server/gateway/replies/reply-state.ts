@@ -1,4 +1,4 @@
-/** The states of a reply, from its request's submission until it is written (docs/decisions/0029-replies-that-wait.md). */
+/** The states of a reply, from its request's submission until it is written (docs/design/requests.md#replies). */
 import { assert } from '../../../foundation/base/index.js';
 
 /**

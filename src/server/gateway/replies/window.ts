@@ -1,6 +1,6 @@
 /**
  * A window owns one client's replies, each from its request's submission until it is written. The client's front end only
- * encodes them. There are three rules (docs/decisions/0029-replies-that-wait.md):
+ * encodes them. There are three rules (docs/design/requests.md#replies):
  *
  * 1. A read that doesn't fit is repeated.
  * 2. A write waits for room.

@@ -1,6 +1,6 @@
 /**
  * Chooses the *neighbor* for a shard that this node has no replica of: another node in this zone that has a follower of
- * the shard (docs/decisions/0191-reads-at-neighbors.md). local-reads.ts gives it reads as it would to a local follower.
+ * the shard (docs/design/reads.md#neighbors). local-reads.ts gives it reads as it would to a local follower.
  *
  * A read for a neighbor has a flag. A leader refuses such a read, and a follower refuses all other forwarded commands.
  * So a replica whose role changes never has one connection's reads in both roles, where they would have no order.

@@ -1,5 +1,5 @@
 /**
- * The requests that wait for their keys to be moved into one shard (docs/decisions/0136-automatic-placement.md). The
+ * The requests that wait for their keys to be moved into one shard (docs/design/moving-keys.md#automatic-placement). The
  * coordinator is asked repeatedly until the shard map has the keys together, so it needn't remember anything.
  */
 import {

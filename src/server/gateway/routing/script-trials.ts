@@ -1,6 +1,6 @@
 /**
  * A script that needs keys of another shard runs again after they have moved, but only if no later request of its client
- * has run in the meantime (docs/decisions/0136-automatic-placement.md). So a script's first runs on a node are *trials*:
+ * has run in the meantime (docs/design/moving-keys.md#automatic-placement). So a script's first runs on a node are *trials*:
  * the client's later requests wait for their results. After that, the script is pipelined like any other command.
  * SORT with a key pattern counts as a script here.
  */

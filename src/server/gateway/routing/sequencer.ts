@@ -2,10 +2,10 @@
  * Releases the requests that clients' queues hold, in order (client-queue.ts).
  *
  * A request whose keys are moving waits for the responses to its client's requests in flight, and is then sent to its
- * new shards before any newer request (docs/decisions/0111-rerouting.md). A cross-shard transaction starts once its
+ * new shards before any newer request (docs/design/moving-keys.md#rerouting). A cross-shard transaction starts once its
  * client has no other request in flight, and later requests wait for its result
- * (docs/decisions/0116-transactions-across-shards.md). A request with `isInOrder` waits while its client has one in flight to
- * another shard. Those that have gathered by then run as one transaction (docs/decisions/0001-order-and-batching.md).
+ * (docs/design/transactions.md#across-shards). A request with `isInOrder` waits while its client has one in flight to
+ * another shard. Those that have gathered by then run as one transaction (docs/design/requests.md#order).
  *
  * Invariant: near the end of a slot migration, a shard is *sealed*: it rejects commands on the moving keys. If a sealed
  * shard might reject a command, the client's later commands aren't sent until that command finishes.

@@ -5,7 +5,7 @@
  *   steady    --a command is rejected, or the leader changes--> rerouting
  *   rerouting --all responses are in, and a leader is known---> steady
  *
- * Ordering rules (docs/decisions/0001-order-and-batching.md):
+ * Ordering rules (docs/design/requests.md#order):
  * - Commands are sent in arrival order, to one target at a time. A connection's commands in flight take one path.
  * - No new command is sent while the route changes. Once every command in flight has a response, the rejected commands
  *   are resent in their original order, followed by the commands that arrived in the meantime.

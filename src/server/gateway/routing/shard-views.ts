@@ -1,6 +1,6 @@
 /**
  * Keeps the gateway's view of each shard in step with the shard map and with the shard itself
- * (docs/decisions/0111-rerouting.md).
+ * (docs/design/moving-keys.md#rerouting).
  *
  * A command carries the routing epoch that this node knows, and the shard rejects it if that epoch is outdated. The
  * shard then also rejects the commands in flight behind it, which carry the same epoch.

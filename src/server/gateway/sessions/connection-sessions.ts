@@ -1,5 +1,5 @@
 /**
- * A node's part of resumable connections (docs/decisions/0142-resumable-connections.md). It grants their sessions, fences
+ * A node's part of resumable connections (docs/design/sessions.md#resumable-connections). It grants their sessions, fences
  * a session in all shards before it is resumed, answers resent commands from their stored replies, and releases those.
  */
 import {

@@ -1,5 +1,5 @@
 /**
- * A resumable connection's commands in one shard (docs/decisions/0142-resumable-connections.md): their order, their wait
+ * A resumable connection's commands in one shard (docs/design/sessions.md#resumable-connections): their order, their wait
  * for room, and what the shard still stores for them.
  *
  * Invariant: the commands in flight have ascending numbers, and each names the one before it. So those that run are a

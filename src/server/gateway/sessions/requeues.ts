@@ -1,5 +1,5 @@
 /**
- * Carries out what replies/pops.ts decides (docs/decisions/0106-undelivered-pops.md). It tells the shard of a pop that was
+ * Carries out what replies/pops.ts decides (docs/design/sessions.md#pops). It tells the shard of a pop that was
  * delivered, and returns the elements of a requeued one to their key.
  *
  * Invariant: either the node or the shard can undo a pop, never both. So it is undone at most once.

@@ -1,5 +1,5 @@
 /**
- * Sessions let a shard apply a write at most once and store its reply (docs/decisions/0012-sessions.md). This file
+ * Sessions let a shard apply a write at most once and store its reply (docs/design/sessions.md). This file
  * grants sessions. It also holds the node's own sessions, which cover the writes of clients that don't use sessions.
  */
 import {

@@ -1,7 +1,7 @@
 /**
  * Popped elements are requeued if they can't be delivered to the client (requeues.ts). Such a pop is stranded if its key
  * has meanwhile moved to another shard. For the shards that this node leads, this module sends stranded pops to their
- * keys' new owners (docs/decisions/0106-undelivered-pops.md).
+ * keys' new owners (docs/design/sessions.md#pops).
  *
  * Invariant: the old shard keeps a record of the pop until the new owner has committed the pop's elements, so they
  * arrive at least once. Deleting that record is called settling the pop.

@@ -1,6 +1,6 @@
 /**
  * The long results that this node has produced, and that some node has yet to read
- * (docs/decisions/0133-streamed-replies.md). Reading a slice changes nothing, so a lost slice is simply read again.
+ * (docs/design/requests.md#long-replies). Reading a slice changes nothing, so a lost slice is simply read again.
  *
  * Invariant: a source is dropped when its reader closes it or stops renewing it, or when it is evicted.
  */

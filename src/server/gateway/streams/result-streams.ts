@@ -1,5 +1,5 @@
 /**
- * Reads long results in slices, from this node or from another one (docs/decisions/0133-streamed-replies.md). The reader
+ * Reads long results in slices, from this node or from another one (docs/design/requests.md#long-replies). The reader
  * asks for each slice, so a result moves at its client's pace. These messages travel in `stream` frames:
  *
  *   read    u8 1 | u64 stream | u64 position

@@ -1,6 +1,6 @@
 /**
  * Decides when one node's cross-shard transactions start, and which of them share a batch
- * (docs/decisions/0138-transaction-batches.md). Transactions on the same key share a batch or take turns, because a
+ * (docs/design/transactions.md#batches). Transactions on the same key share a batch or take turns, because a
  * conflict in a shard would waste a whole attempt.
  *
  * This is only an optimization. The shards' locks provide isolation, so a member may stop waiting at any time.

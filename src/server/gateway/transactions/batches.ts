@@ -1,4 +1,4 @@
-/** Which cross-shard requests can share a transaction, and their common plan (docs/decisions/0138-transaction-batches.md). */
+/** Which cross-shard requests can share a transaction, and their common plan (docs/design/transactions.md#batches). */
 import { hashBytes, readU32, type GroupId } from '../../../foundation/base/index.js';
 import {
   COMMAND_HEADER_BYTES,

@@ -1,5 +1,5 @@
 /**
- * Coordinates the cross-shard transactions of this node's clients (docs/decisions/0116-transactions-across-shards.md).
+ * Coordinates the cross-shard transactions of this node's clients (docs/design/transactions.md#across-shards).
  * The coordinator makes one attempt at a transaction. Retrying it, and keeping the client's requests in order, is left
  * to the client's queue. The shard that records a transaction's outcome is called its primary. The coordinator locks
  * keys with `prepare` requests, and then commits by sending `decide` to the primary.

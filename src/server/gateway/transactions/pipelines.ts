@@ -1,5 +1,5 @@
 /**
- * Chooses which of a client's held requests run together as one transaction (docs/decisions/0001-order-and-batching.md).
+ * Chooses which of a client's held requests run together as one transaction (docs/design/requests.md#order).
  * They are always the first ones, so the transaction keeps their order.
  */
 import { Consistency, type GroupId, type MonoMs } from '../../../foundation/base/index.js';

@@ -1,6 +1,6 @@
 /**
  * Turns a request with keys in multiple shards into the rounds of a transaction
- * (docs/decisions/0116-transactions-across-shards.md). All functions depend only on the request and the shard map.
+ * (docs/design/transactions.md#across-shards). All functions depend only on the request and the shard map.
  *
  * Invariant: the first round includes all of the request's keys, so later rounds need no new locks.
  */

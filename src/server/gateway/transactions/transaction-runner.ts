@@ -1,6 +1,6 @@
 /**
- * Runs clients' held requests as cross-shard transactions (docs/decisions/0116-transactions-across-shards.md), in batches
- * where possible (docs/decisions/0138-transaction-batches.md). If an attempt applies nothing, it prepares the next one.
+ * Runs clients' held requests as cross-shard transactions (docs/design/transactions.md#across-shards), in batches
+ * where possible (docs/design/transactions.md#batches). If an attempt applies nothing, it prepares the next one.
  *
  * While an attempt runs, the gateway doesn't time its requests out, because only the coordinator can know the outcome.
  * The coordinator gets the deadline instead, and aborts the transaction if it passes before the decision is sent.

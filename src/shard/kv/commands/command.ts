@@ -1,6 +1,6 @@
 /**
  * The definition of a command, and everything derived from it: what COMMAND reports, where its keys are, which
- * permissions it needs, and how large it may be (docs/decisions/0086-command-registry.md).
+ * permissions it needs, and how large it may be (docs/design/data.md#commands).
  */
 import { KNOWN_VERSIONS, MatchBudget } from '../../../foundation/base/index.js';
 import { KeyUse, type Action, type Grant, type Permissions } from '../acl/index.js';
@@ -55,7 +55,7 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   /**
    * How many of the value bytes that `growth` declares the command is expected to store, depending on whether the key
    * exists. Infinity stands for all of them, and null (the default) for a command that may not write at all. A shard
-   * evicts little for the rest, so such writes may wait for each other (docs/decisions/0182-real-growth.md).
+   * evicts little for the rest, so such writes may wait for each other (docs/design/memory.md#real-growth).
    */
   readonly leastGrowth?: (args: Arguments, exists: boolean) => number | null;
   /**

@@ -1,7 +1,7 @@
 /**
  * Internal commands that copy values of any size. They are used by backups, imports and followers (processes that
  * continuously copy keys from another cluster or server). Collections are copied in a portable form that is split into
- * pieces (docs/decisions/0075-large-values-in-copies.md). If there are several pieces, the collection is built under a
+ * pieces (docs/design/copies.md#large-values). If there are several pieces, the collection is built under a
  * temporary key that expires, called the staging key. It moves to its real key with the last piece. Each piece is sent
  * with the staging key's version, which the command for the previous piece returned.
  */

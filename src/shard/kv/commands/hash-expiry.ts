@@ -1,4 +1,4 @@
-/** Commands on the expiry of hash fields, and HGETDEL (docs/decisions/0147-hash-field-expiry.md). */
+/** Commands on the expiry of hash fields, and HGETDEL (docs/design/data.md#field-expiry). */
 import { toWallMs } from '../../../foundation/base/index.js';
 import {
   integerAt,

@@ -1,6 +1,6 @@
 /**
  * Internal commands that transfer a key's value to another shard within a transaction
- * (docs/decisions/0116-transactions-across-shards.md). The key's value and expiry are encoded as an image:
+ * (docs/design/transactions.md#across-shards). The key's value and expiry are encoded as an image:
  *
  *   image:  u8 form | u64 wall-clock expiry, or 0 | u64 the shard's latest tick
  *           | the string, or (u32 length | piece)… of a collection
@@ -8,7 +8,7 @@
  * The tick (state/request-clock.ts) makes TIME increase for the scripts that write a key, whichever shard runs them.
  *
  * If a shard only estimates the wall clock, the estimate may be corrected while an image is on its way, which would
- * shorten the key's life (docs/decisions/0038-wrong-clocks.md). The form then has the flag `ESTIMATED`, the tick is at
+ * shorten the key's life (docs/design/time.md). The form then has the flag `ESTIMATED`, the tick is at
  * least the estimated time, and the importing shard extends the expiries by how much later its own time is.
  */
 import {

@@ -98,7 +98,7 @@ export interface PageBounds extends SlotRange {
   readonly range?: PageRange | undefined;
 }
 
-/** Restricts a page to a range of keys (docs/decisions/0156-range-scans.md). */
+/** Restricts a page to a range of keys (docs/design/data.md#range-scans). */
 interface PageRange extends KeyRange {
   /**
    * If this isn't 0, the page covers all hashes, and an index covers the range, the shard examines this many keys in

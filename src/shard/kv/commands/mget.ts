@@ -1,6 +1,6 @@
 /**
  * MGET. Strings have no old versions that a slow client could read. So if the result is too large to be built whole, the
- * values are copied to a temporary list, which is then streamed (docs/decisions/0133-streamed-replies.md).
+ * values are copied to a temporary list, which is then streamed (docs/design/requests.md#long-replies).
  */
 import { ByteReader, EMPTY_BYTES } from '../../../foundation/base/index.js';
 import { ARRAY_HEAD_BYTES, putArray, putNil, REPLY_TOO_LARGE, Tag } from '../../protocol/index.js';

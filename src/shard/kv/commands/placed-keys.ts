@@ -1,5 +1,5 @@
 /**
- * A placement keeps all keys of a database or prefix in one shard (docs/decisions/0105-key-placement.md). This file has
+ * A placement keeps all keys of a database or prefix in one shard (docs/design/moving-keys.md#placements). This file has
  * the read that helps choose that shard. Given a table of placements, the read counts the keys that would have to leave
  * this shard. The caller uses the counts to find the shard that already has the most of a new placement's keys.
  */

@@ -1,6 +1,6 @@
 /**
  * The read that lists a shard's unacknowledged pops (sessions/unacknowledged-pops.ts). A program that copies keys uses it
- * to learn which keys may still get elements back (docs/decisions/0126-state-in-copies.md).
+ * to learn which keys may still get elements back (docs/design/copies.md#what-copies-keep).
  *
  *   result:  bytes that contain (u64 session | u16 slot | u64 lowest sequence | u64 highest sequence)…
  */

@@ -1,6 +1,6 @@
 /**
  * The internal command that stands for a PUBLISH in a transaction, so that the message takes its place in the shard's log
- * (docs/decisions/0043-messages-between-clients.md).
+ * (docs/design/reads.md#the-cluster-bus).
  *
  *   publish-with key messages
  *

@@ -1,6 +1,6 @@
 /**
  * The SCAN cursor. It is valid on every node, and no node keeps state for it
- * (docs/decisions/0112-clients-and-slot-migrations.md). Clients parse it as a double, so it has 53 bits. These are its
+ * (docs/design/clients.md#order-and-retries). Clients parse it as a double, so it has 53 bits. These are its
  * fields (see `ScanCursor`) and their widths in bits, from the highest bit to the lowest:
  *
  *   isWidened: 1 | changeCount: 5 | firstSlot: 14 | number of slots above lastSlot: 14 | hash / CURSOR_HASH_STEP: 19

@@ -1,6 +1,6 @@
 /**
  * SORT and SORT_RO. The keys that BY and GET read are treated like a script's undeclared keys
- * (docs/decisions/0145-hyperloglog-geo-sort.md). Nothing is changed until all of them have been read.
+ * (docs/design/data.md#commands). Nothing is changed until all of them have been read.
  *
  * As in Redis, a pattern needs permission to read all keys, so the call doesn't carry its user's rules. The shard then can't
  * tell which keys that user may have placed, and the gateway adds that to the link. Outside a script, the shard records no

@@ -1,4 +1,4 @@
-/** XCFGSET and XIDMPRECORD, and what XADD needs for IDMP and IDMPAUTO (docs/decisions/0148-newer-commands.md). */
+/** XCFGSET and XIDMPRECORD, and what XADD needs for IDMP and IDMPAUTO (docs/design/data.md#streams). */
 import { CLUSTER_VERSION_8 } from '../../../foundation/base/index.js';
 import {
   integerAt,

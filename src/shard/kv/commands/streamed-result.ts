@@ -1,5 +1,5 @@
 /**
- * Elements of a result that are produced in slices, as the client asks for them (docs/decisions/0133-streamed-replies.md).
+ * Elements of a result that are produced in slices, as the client asks for them (docs/design/requests.md#long-replies).
  * They come from one version of their collection, which shares its pages with the stored collection until that changes.
  * They need nothing else from their shard.
  */

@@ -1,5 +1,5 @@
 /**
- * What a scan lists for the sweep of tags, instead of keys (docs/decisions/0183-what-is-evictable.md#sweeping-markers).
+ * What a scan lists for the sweep of tags, instead of keys (docs/design/memory.md#markers-of-tags).
  * Unlike reads of the values, it doesn't count as a use of them.
  */
 import {

@@ -1,6 +1,6 @@
 /**
  * The conditions that blocking commands wait for, and the internal read that checks them
- * (docs/decisions/0107-blocking-commands.md). No command blocks inside a shard. The node that the client is connected
+ * (docs/design/sessions.md#blocking-commands). No command blocks inside a shard. The node that the client is connected
  * to waits until the condition holds, and then sends the command to the shard.
  *
  *   readiness (key condition operand)…

@@ -1,4 +1,4 @@
-/** The internal commands behind WATCH, and the check of their stamps (docs/decisions/0158-watch.md). */
+/** The internal commands behind WATCH, and the check of their stamps (docs/design/transactions.md#watch). */
 import {
   integerAt,
   KvError,

@@ -1,6 +1,6 @@
 /**
  * The hash fields that a shard's recent events have changed. They are recorded only while notifications need them, so
- * they differ between replicas (docs/decisions/0149-facts-outside-the-state.md).
+ * they differ between replicas (docs/design/data.md#facts-for-scripts).
  *
  *   a list of fields:   (u16 length | field)…
  *

@@ -1,6 +1,6 @@
 /**
  * Encoding of the command `changes`, which reads a shard's change feed for a watch, and of its result
- * (docs/decisions/0048-watch.md).
+ * (docs/design/reads.md#watches).
  *
  *   operands:  u8 start | position | u64 epoch | u8 flags | u16 count | (u8 isPrefix | key)…
  *   result:    bytes: u8 status | position | u64 epoch | u8 hasPrepared | [u64 oldestMs | u64 newestMs] | [migration]

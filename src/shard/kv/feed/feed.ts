@@ -1,7 +1,7 @@
 /**
  * A shard's change feed: a numbered list of its most recent changes, which a reader can resume from any position. The
  * feed isn't part of the replicated state, but it is identical on all replicas as far back as each retains it. See
- * docs/decisions/0014-change-feed.md for the rationale.
+ * docs/design/reads.md#the-change-feed for the rationale.
  *
  * Invariants: each event has a number, called its version. Versions are consecutive, except that they may jump at a
  * slot migration. A reader gets either all events after its position, in order, or the
@@ -65,7 +65,7 @@ export type FeedResult =
    */
   | { readonly kind: 'other_history'; readonly newest: FeedPosition };
 
-/** A change of the keys that the shard owns (docs/decisions/0048-watch.md#slot-migrations). */
+/** A change of the keys that the shard owns (docs/design/reads.md#slot-migrations). */
 export interface KeysChange {
   /**
    * Identifies the slot migration attempt that committed, by a shard map version. The number is the same in all shards

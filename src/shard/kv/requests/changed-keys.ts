@@ -1,5 +1,5 @@
 /**
- * Finds the keys that a log entry may change, without applying it (docs/decisions/0187-local-reads.md). This never
+ * Finds the keys that a log entry may change, without applying it (docs/design/reads.md#linearizable-reads). This never
  * throws, whatever the input.
  */
 import { ENTRY_HEADER_BYTES, readU32 } from '../../../foundation/base/index.js';

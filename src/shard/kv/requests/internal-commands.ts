@@ -14,15 +14,15 @@
  *   ones through `evict`.
  * - `setBudget` sets the shard's memory budget. The budget's version never decreases, so a late or repeated command
  *   changes nothing.
- * - `setCeiling` begins an entry while a node is near its memory limit (docs/decisions/0165-memory-limit.md). It applies
+ * - `setCeiling` begins an entry while a node is near its memory limit (docs/design/memory.md#the-containers-limit). It applies
  *   only to that entry. So does `limitLeases` (state/leases.ts).
  * - `mark` changes nothing. It gives replicas a log index at which to compare their states.
- * - `raiseVersion` raises the cluster version of the shard's log (docs/decisions/0015-cluster-version.md). A build
+ * - `raiseVersion` raises the cluster version of the shard's log (docs/internals/formats.md#changing-a-format). A build
  *   that doesn't support that version stops before it applies the entry, and so never applies later entries.
  * - `skipVersions` makes a restored cluster's item versions start above those of the old cluster, so that fencing
  *   tokens keep increasing.
  * - `recovered` is the first command after a shard that lost its quorum is recovered from a single replica
- *   (docs/decisions/0018-lost-majority.md). Writes that other replicas acknowledged may be lost, so the command
+ *   (docs/design/cluster.md#lost-majorities). Writes that other replicas acknowledged may be lost, so the command
  *   invalidates existing sessions and change feed positions. Their clients then get an error instead of silently
  *   missing those writes.
  */

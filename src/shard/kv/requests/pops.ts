@@ -1,5 +1,5 @@
 /**
- * Prevents popped elements from being lost between a shard and a client (docs/decisions/0106-undelivered-pops.md). This
+ * Prevents popped elements from being lost between a shard and a client (docs/design/sessions.md#pops). This
  * file defines which requests take data out of a shard, how a pop is undone, and the ops `acknowledge`, `requeue` and
  * `redeliver`.
  *

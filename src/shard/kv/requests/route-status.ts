@@ -1,6 +1,6 @@
 /**
  * A node uses this read to learn which keys a shard owns, along with the shard's routing epoch, a number that
- * changes whenever the shard starts or stops serving some keys (docs/decisions/0111-rerouting.md).
+ * changes whenever the shard starts or stops serving some keys (docs/design/moving-keys.md#rerouting).
  *
  *   result:  bytes that contain u8 routing epoch | u8 isSealed | ownership (foundation/base/ownership.ts)
  */

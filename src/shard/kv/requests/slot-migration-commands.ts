@@ -1,6 +1,6 @@
 /**
  * The commands that a shard runs during a slot migration, which moves keys from source shards to a target shard
- * (docs/decisions/0110-slot-migration.md). Their encoding is in shard/protocol/slot-migration-encoding.ts. Each attempt
+ * (docs/design/moving-keys.md#slot-migrations). Their encoding is in shard/protocol/slot-migration-encoding.ts. Each attempt
  * at a slot migration has its own number, the epoch. A command that belongs to an attempt carries that epoch, and has
  * no effect if the shard is in a different epoch. All commands are safe to repeat.
  *

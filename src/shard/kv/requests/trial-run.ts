@@ -1,5 +1,5 @@
 /**
- * Finds out what a large write really adds, before the leader evicts for it (docs/decisions/0182-real-growth.md). The write
+ * Finds out what a large write really adds, before the leader evicts for it (docs/design/memory.md#real-growth). The write
  * runs on a scratch state, which gets each of the shard's items when the write looks for it. Large values are shared with
  * the scratch state instead of being copied, and the shard doesn't change.
  */

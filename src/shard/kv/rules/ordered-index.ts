@@ -1,5 +1,5 @@
 /**
- * The keys of an `ordered` rule in byte order, in one B+tree per database (docs/decisions/0156-range-scans.md). A
+ * The keys of an `ordered` rule in byte order, in one B+tree per database (docs/design/data.md#range-scans). A
  * record is a key without the rule's prefix.
  *
  * Invariant: a tree has exactly the prefix's stored keys, even expired or orphaned ones, whose hashes are below

@@ -44,7 +44,7 @@ export class Rule {
   readonly bytesMax: number;
   /** The same for the limit on cold items (items on disk). */
   readonly diskBytesMax: number;
-  /** Whether this rule or a parent allows keys to move to disk (docs/decisions/0059-cold-tier.md). */
+  /** Whether this rule or a parent allows keys to move to disk (docs/design/storage.md#cold-tier). */
   readonly hasTier: boolean;
   /** `ceilingBytes` without orphaned keys. */
   private readonly ownCeilingBytes: number;

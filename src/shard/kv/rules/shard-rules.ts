@@ -1,5 +1,5 @@
 /**
- * A shard's prefix rules (docs/decisions/0047-rules-by-prefix.md). This class finds the rules for a key, rejects writes
+ * A shard's prefix rules (docs/design/memory.md#prefix-rules). This class finds the rules for a key, rejects writes
  * that exceed their limits, and tracks their usage. A key is subject to every rule that matches it: the rule with the
  * longest prefix, and that rule's parents. When the rules change, the shard gets a new instance.
  *

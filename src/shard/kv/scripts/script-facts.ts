@@ -1,6 +1,6 @@
 /**
  * What a script needs to know that isn't in the shard's state. The client's node puts these facts into the request, so
- * every replica reads the same ones (docs/decisions/0149-facts-outside-the-state.md).
+ * every replica reads the same ones (docs/design/data.md#facts-for-scripts).
  *
  *   (u8 kind | u64 number | u64 version | value name)…
  *

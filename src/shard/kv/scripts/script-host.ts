@@ -2,7 +2,7 @@
  * Implements `redis.call`: looks up the command in the registry, validates it, and runs it on the script's shard.
  *
  * A reply can determine what the script writes. The set of allowed commands and the text of every error must therefore
- * be identical on all replicas, even when an old log is replayed. Read docs/decisions/0041-scripts.md before you change
+ * be identical on all replicas, even when an old log is replayed. Read docs/design/data.md#scripts before you change
  * either.
  */
 import {

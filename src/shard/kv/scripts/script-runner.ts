@@ -1,6 +1,6 @@
 /**
  * Runs scripts for the state machine: finds a script's text, compiles it, and hands it to the Lua interpreter
- * (docs/decisions/0041-scripts.md). script-host.ts runs the commands that a script calls.
+ * (docs/design/data.md#scripts). script-host.ts runs the commands that a script calls.
  *
  * A script that fails has changed nothing: its changes are undone, and readers of the change feed never see them.
  */

@@ -1,5 +1,5 @@
 /**
- * What a shard stores for the pop of a client's blocking call (docs/decisions/0097-generic-call.md#blocking-calls), so that
+ * What a shard stores for the pop of a client's blocking call (docs/design/clients.md#blocking-calls), so that
  * it can undo the pop. Nobody else can. The call's session has up to three replies for it:
  *
  *   sequence                  the pop's result, or nil once it is undone

@@ -1,6 +1,6 @@
 /**
  * What a shard does for resumable connections, on top of its table of sessions
- * (docs/decisions/0142-resumable-connections.md). Such a session has a fence, which rejects the requests of nodes that
+ * (docs/design/sessions.md#resumable-connections). Such a session has a fence, which rejects the requests of nodes that
  * the client has left. Its stored replies also say what a resent command needs to know:
  *
  *   result | [undo record without values | u32 size of the elements] | u32 size of the result | u32 shape | slots

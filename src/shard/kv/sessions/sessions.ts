@@ -1,5 +1,5 @@
 /**
- * A shard's table of sessions, for nodes, SDK clients and resumable connections (docs/decisions/0012-sessions.md). A
+ * A shard's table of sessions, for nodes, SDK clients and resumable connections (docs/design/sessions.md). A
  * write that is retried with the same session and sequence number gets its stored reply and changes nothing. The table
  * is replicated state, so everything here depends only on log entries and their timestamps.
  *

@@ -1,6 +1,6 @@
 /**
  * Pops whose replies may not have reached their clients. They are recorded only for keys that have a `redeliver` rule
- * or are in a database that is marked as a queue (docs/decisions/0106-undelivered-pops.md). The client's node
+ * or are in a database that is marked as a queue (docs/design/sessions.md#pops). The client's node
  * *acknowledges* a pop by confirming that it has delivered the reply. A pop stays here until that node acknowledges it
  * or asks to requeue its elements, or until the leader redelivers them.
  *

@@ -1,7 +1,7 @@
 /**
  * A shard's databases. Each has its own table, so the same key can exist in several databases, and items don't need to
  * store their database number. Flushing a database or swapping two takes constant time, regardless of their size. See
- * docs/decisions/0042-databases.md for the rationale.
+ * docs/design/data.md#databases for the rationale.
  *
  * Database 0 always has a table. Any other database gets a table on its first write, and loses it if it is empty while
  * the shard is idle.

@@ -1,6 +1,6 @@
 /**
  * Which of a shard's items may be evicted or moved to disk when its memory is full, and how many bytes they take
- * (docs/decisions/0183-what-is-evictable.md). `has` and `bytes` state the same rule, for one item and for all of them.
+ * (docs/design/memory.md#what-is-evictable). `has` and `bytes` state the same rule, for one item and for all of them.
  *
  * The count is too high by the keys that a transaction or a slot migration holds, and by the large collections under a rule
  * with a cold tier. It is approximate while a new rule counts its keys.

@@ -1,5 +1,5 @@
 /**
- * When a replica's keys were last used, for OBJECT IDLETIME (docs/decisions/0149-facts-outside-the-state.md). It isn't
+ * When a replica's keys were last used, for OBJECT IDLETIME (docs/design/data.md#facts-for-scripts). It isn't
  * replicated. Keys share a few cells until someone asks for an idle time, and get their own cells from then on.
  *
  * Invariant: a key's time is never earlier than its last use here, because programs delete the keys that seem idle.

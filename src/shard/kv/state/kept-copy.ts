@@ -1,6 +1,6 @@
 /**
  * Compares the keys that a target has kept from earlier attempts with the sources' keys
- * (docs/decisions/0135-migration-slices.md#placement-changes-keep-their-copy). Nothing here changes a shard.
+ * (docs/design/moving-keys.md#kept-copies). Nothing here changes a shard.
  */
 import { ByteReader, must, type ByteWriter } from '../../../foundation/base/index.js';
 import {

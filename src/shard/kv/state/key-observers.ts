@@ -1,4 +1,4 @@
-/** How a node learns about uses of keys that the change feed doesn't show (docs/decisions/0149-facts-outside-the-state.md). */
+/** How a node learns about uses of keys that the change feed doesn't show (docs/design/data.md#facts-for-scripts). */
 import type { Arguments } from '../../protocol/index.js';
 
 /** What a script of a client with CLIENT TRACKING has done. Its keys are valid during the call. */

@@ -1,5 +1,5 @@
 /**
- * Loads the table memory for the next few keys into the CPU cache (docs/decisions/0099-prefetching.md).
+ * Loads the table memory for the next few keys into the CPU cache (docs/design/data.md#the-table).
  *
  * A lookup misses the cache in the index and again at the item, and each miss stalls the CPU. When this memory is read
  * for many keys in one tight loop, the misses overlap. Prefetching never changes a result: a wrong guess only costs

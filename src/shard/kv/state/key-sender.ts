@@ -1,5 +1,5 @@
 /**
- * Reads the outgoing keys, which a shard is migrating to another shard (docs/decisions/0110-slot-migration.md). They
+ * Reads the outgoing keys, which a shard is migrating to another shard (docs/design/moving-keys.md#slot-migrations). They
  * are read in batches, while clients continue to change them. The sender exists only on the replica that the
  * coordinator reads from, and isn't part of the replicated state.
  *

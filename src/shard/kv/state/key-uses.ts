@@ -1,5 +1,5 @@
 /**
- * Counts the uses of a shard's keys for eviction (docs/decisions/0010-eviction.md). A use counts in the table of the
+ * Counts the uses of a shard's keys for eviction (docs/design/memory.md#eviction). A use counts in the table of the
  * shard's evictor, and in that of every prefix rule that evicts the key to stay below a limit. None of this is part of
  * the replicated state.
  */

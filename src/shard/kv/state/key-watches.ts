@@ -1,5 +1,5 @@
 /**
- * What a shard keeps so that EXEC can tell whether a watched key has changed (docs/decisions/0158-watch.md): markers for
+ * What a shard keeps so that EXEC can tell whether a watched key has changed (docs/design/transactions.md#watch): markers for
  * the keys whose version doesn't show it, and counts of the events that change keys without giving them new versions.
  *
  *   marker:  u8 database | key | u64 id | u32 owner | u8 isSet | u64 expiresMs

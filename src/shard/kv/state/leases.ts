@@ -1,5 +1,5 @@
 /**
- * No policy evicts a lease, so a cache limits how many it accepts (docs/decisions/0183-what-is-evictable.md). Keys whose prefix
+ * No policy evicts a lease, so a cache limits how many it accepts (docs/design/memory.md#what-is-evictable). Keys whose prefix
  * has a memory limit are bounded by that instead, so one user's leases can't use up another's limit.
  *
  * The replicas check the limit when they apply a write, so it also covers scripts and copies. Held leases can always be

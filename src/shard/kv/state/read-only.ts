@@ -1,5 +1,5 @@
 /**
- * Whether a shard rejects client writes, and which writer is exempt (docs/decisions/0057-read-only-cluster.md). This is
+ * Whether a shard rejects client writes, and which writer is exempt (docs/design/copies.md#read-only-clusters). This is
  * replicated state, so all replicas agree on whether each write comes before or after a mode change.
  *
  *   u64 version | u8 isOn | u64 writer

@@ -1,6 +1,6 @@
 /**
  * Gives each request its own microsecond, called a tick, although all requests in a log entry have the same timestamp
- * (docs/decisions/0124-time-and-randomness-per-request.md). A tick is what TIME returns, and it seeds random numbers.
+ * (docs/design/time.md#time-per-request). A tick is what TIME returns, and it seeds random numbers.
  * Changing the arithmetic here requires a new cluster version.
  */
 

@@ -1,6 +1,6 @@
 /**
  * No policy evicts the result of an `idempotent` call, so a cache limits how many it accepts
- * (docs/decisions/0183-what-is-evictable.md). A running call counts as the result that will replace it.
+ * (docs/design/memory.md#what-is-evictable). A running call counts as the result that will replace it.
  */
 import { CLUSTER_VERSION_8 } from '../../../foundation/base/index.js';
 import { DATABASE_COUNT } from '../../protocol/index.js';

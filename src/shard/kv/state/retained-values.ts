@@ -1,6 +1,6 @@
 /**
  * Finds the parts of a shard's state that may hold values that clients can no longer read. A checkpoint would contain
- * those values, so erasure waits until they are gone (docs/decisions/0153-erasure.md). The state isn't changed.
+ * those values, so erasure waits until they are gone (docs/design/security.md#erasure). The state isn't changed.
  */
 import { readU32 } from '../../../foundation/base/index.js';
 import { ARRAY_HEAD_BYTES, KvError, Tag } from '../../protocol/index.js';

@@ -1,5 +1,5 @@
 /**
- * The scripts that a shard stores, so that commands can refer to them by digest (docs/decisions/0041-scripts.md). This
+ * The scripts that a shard stores, so that commands can refer to them by digest (docs/design/data.md#scripts). This
  * is replicated state. It is a cache that is invisible to clients: SCRIPT EXISTS and SCRIPT FLUSH don't touch it.
  *
  * A script is kept for at least `SCRIPT_KEPT_MS` after it is stored or renewed, as measured by the timestamps in the

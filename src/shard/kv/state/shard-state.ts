@@ -142,7 +142,7 @@ const UNDO_BYTES_PER_STEP = 8;
 /** A flushed table is kept for the undo. Tables allocate memory in segments, so even a tiny one costs this much. */
 const DETACHED_TABLE_BYTES = SEGMENT_BYTES;
 
-/** After a rewind, versions continue at the log's time in microseconds (docs/decisions/0125-rewinds.md). */
+/** After a rewind, versions continue at the log's time in microseconds (docs/design/time.md#rewinds). */
 const VERSIONS_PER_MS = 1000;
 /** How many versions to skip instead, if the log's time is behind a version that is known to have been used. */
 const VERSION_MARGIN = 1_000_000_000;
@@ -369,7 +369,7 @@ export class ShardState {
     this.setRules(rules);
   }
 
-  // Ownership (docs/decisions/0110-slot-migration.md).
+  // Ownership (docs/design/moving-keys.md#slot-migrations).
 
   get placements(): KeyPlacements {
     return this.ownership.placements;

@@ -1,5 +1,5 @@
 /**
- * A shard's state for cross-shard transactions (docs/decisions/0116-transactions-across-shards.md): the parts that it
+ * A shard's state for cross-shard transactions (docs/design/transactions.md#across-shards): the parts that it
  * has prepared, their locks, and the commits that it has decided as the primary shard. A part is the share of a
  * transaction that one shard runs. The primary shard is the one that decides whether the transaction commits. All of
  * this state is replicated. The snapshot records are:

@@ -1,6 +1,6 @@
 /**
  * A shard's replicated state for a slot migration, which may take several attempts
- * (docs/decisions/0110-slot-migration.md). The state records whether the shard is sealed, what it has received, and its
+ * (docs/design/moving-keys.md#slot-migrations). The state records whether the shard is sealed, what it has received, and its
  * orphaned keys, which it stores but doesn't own.
  *
  *   u8 flags | u8 routingEpoch | u64 receivedCount | u64 versionFloor | counts orphans | counts outgoing

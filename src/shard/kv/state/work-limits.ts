@@ -1,5 +1,5 @@
 /**
- * A shard's copy of the `work.*` cluster settings (docs/decisions/0072-work-budget.md). They affect results, so they
+ * A shard's copy of the `work.*` cluster settings (docs/design/data.md#the-work-budget). They affect results, so they
  * are replicated state, and change at one position in the log.
  *
  *   u64 version | u32 steps | u32 steps per element | u32 bytes of memory

@@ -1,5 +1,5 @@
 /**
- * The ops that a shard runs in a cross-shard transaction (docs/decisions/0116-transactions-across-shards.md). See
+ * The ops that a shard runs in a cross-shard transaction (docs/design/transactions.md#across-shards). See
  * shard/protocol/transaction-encoding.ts for their encoding and results.
  *
  * A part is the share of a transaction that one shard runs. A prepared part runs twice: `prepare` runs it and rolls it

@@ -1,5 +1,5 @@
 /**
- * Runs a request whose keys are in several shards (docs/decisions/0116-transactions-across-shards.md). One shard runs
+ * Runs a request whose keys are in several shards (docs/design/transactions.md#across-shards). One shard runs
  * the request, on a scratch state that holds all of the request's keys. The keys that belong to other shards are called
  * *remote keys*. Large collections are shared with the scratch state instead of being copied. Afterward, the shard
  * stores its own changed keys, and returns the changed remote keys in the result. Each changed key gets one event in

@@ -1,5 +1,5 @@
 /**
- * Runs transactions (docs/decisions/0040-transactions.md). It checks the watched keys, and then runs
+ * Runs transactions (docs/design/transactions.md#in-one-shard). It checks the watched keys, and then runs
  * either all commands or none.
  *
  * All keys are checked first, so a transaction that is malformed or has a key from another shard changes nothing. As in

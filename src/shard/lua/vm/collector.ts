@@ -1,6 +1,6 @@
 /**
  * Measures the memory that a script can still reach, and returns the rest to its budget
- * (docs/decisions/0072-work-budget.md). V8 frees the garbage, but at times that differ between replicas, so the budget
+ * (docs/design/data.md#the-work-budget). V8 frees the garbage, but at times that differ between replicas, so the budget
  * can't rely on V8's figures. This measurement depends only on the script's own state.
  *
  * V8 may store a string as a view of a longer one, or as a tree of its parts, and doesn't say so. A short string can

@@ -1,7 +1,7 @@
 /**
  * The cold tier keeps rarely used (cold) keys on disk instead of in memory. This module has what all of a shard's key
  * tables share: the disk store, and a record of recently used cold keys. Neither is part of the replicated state
- * (docs/decisions/0059-cold-tier.md).
+ * (docs/design/storage.md#cold-tier).
  *
  * A cold key becomes a candidate for promotion to memory when it is used twice within about a thousand cold key
  * accesses. A key that is rarely read, for example by a job that iterates over all keys, stays on disk. Promoting such

@@ -1,6 +1,6 @@
 /**
  * Predicts how much a key will be used, from its *usage*: seven bits that say how often and how long ago it was used
- * (docs/decisions/0010-eviction.md). Time is measured in *passes* of a clock hand (`use-table.ts`).
+ * (docs/design/memory.md#eviction). Time is measured in *passes* of a clock hand (`use-table.ts`).
  *
  * `lru` looks only at the age. `lfu` measures how soon keys with each usage are used again, so it learns what counts and
  * ages mean in the current workload.

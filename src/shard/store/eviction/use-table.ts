@@ -1,6 +1,6 @@
 /**
  * Remembers how often and how long ago keys were used, in about four bytes per item, and ranks keys by that
- * (docs/decisions/0010-eviction.md). It has a third more cells than there are items, so it also remembers keys that were
+ * (docs/design/memory.md#eviction). It has a third more cells than there are items, so it also remembers keys that were
  * evicted lately. Each use moves a clock hand, which ages the cells that it passes.
  *
  * The table isn't part of the replicated state. Every replica has its own, and they tell each other about their reads

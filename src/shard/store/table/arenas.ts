@@ -1,8 +1,8 @@
 /**
- * The memory shared by all tables in a process (docs/decisions/0163-one-allocator.md). It consists of large buffers
+ * The memory shared by all tables in a process (docs/design/data.md#the-allocator). It consists of large buffers
  * (arenas), from which extents of any size are allocated (extents.ts). An extent of 64 KiB is a slot, unrelated to the
  * cluster's hash slots, and holds a segment of items, blocks of trees, or 4 KiB frames for the tables' indexes. Other
- * extents hold one large item or record each. Bytes that no holder uses are zeros (docs/decisions/0154-zeroed-memory.md).
+ * extents hold one large item or record each. Bytes that no holder uses are zeros (docs/design/security.md#freed-memory).
  */
 import { assert, EMPTY_BYTES, must } from '../../../foundation/base/index.js';
 import type { ArenaRecycler } from '../../../foundation/ports/index.js';

@@ -1,5 +1,5 @@
 /**
- * Strings inside records, with a short form for integers (docs/decisions/0164-compact-collections.md). The first byte is
+ * Strings inside records, with a short form for integers (docs/design/data.md#collections). The first byte is
  * the *head*:
  *
  *   0          a negative integer: its magnitude follows, with all bits flipped

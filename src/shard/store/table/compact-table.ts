@@ -1,7 +1,7 @@
 /**
  * A hash table with about 9 bytes of overhead per item. Items are stored in segments (`segment-store.ts`) and found
  * through an index (`page-index.ts`). For each item, the index holds a tag (8 bits of the key's hash) and a 32-bit
- * position. See docs/decisions/0009-compact-table.md for the rationale and measurements.
+ * position. See docs/design/data.md#the-table for the rationale and measurements.
  *
  *   hash of key -> index page -> tag -> position -> segment: head | version | lengths | expiry | key | value
  *

@@ -1,5 +1,5 @@
 /**
- * Reads when a stored hash's fields expire, without opening it (docs/decisions/0147-hash-field-expiry.md). The records
+ * Reads when a stored hash's fields expire, without opening it (docs/design/data.md#field-expiry). The records
  * are described in types/members.ts. All functions accept items of any type.
  */
 import { ByteWriter, EMPTY_BYTES, readU32, shiftExpiry } from '../../../foundation/base/index.js';

@@ -1,5 +1,5 @@
 /**
- * Keeps earlier versions of a large collection for the undo journal (docs/decisions/0139-cheap-collections.md).
+ * Keeps earlier versions of a large collection for the undo journal (docs/design/data.md#collections).
  *
  * A clone would make the next edit copy a page on each level of a tree. A history instead records how to reverse each
  * edit. When that gets more expensive than the copies, or a tree is released, the history takes a clone and stops

@@ -1,5 +1,5 @@
 /**
- * The memory of large items, and who may still read it (docs/decisions/0154-zeroed-memory.md). A buffer is an extent of
+ * The memory of large items, and who may still read it (docs/design/security.md#freed-memory). A buffer is an extent of
  * an arena. It is zeroed and reused after its last *reference*, and may move whenever it isn't *pinned*. A *hold* is both
  * a reference and a pin.
  */

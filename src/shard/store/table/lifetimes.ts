@@ -1,5 +1,5 @@
 /**
- * An item's lifetime decides which eviction policies may choose it (docs/decisions/0183-what-is-evictable.md). It
+ * An item's lifetime decides which eviction policies may choose it (docs/design/memory.md#what-is-evictable). It
  * depends only on the stored item, and never on the time, so the bytes of each lifetime can be counted exactly.
  */
 import {

@@ -1,6 +1,6 @@
 /**
  * Paces the work on the memory that all tables share: freeing, zeroing, compacting and defragmenting it
- * (docs/decisions/0163-one-allocator.md). These functions may move any table's bytes, so they invalidate every `Item` and
+ * (docs/design/data.md#the-allocator). These functions may move any table's bytes, so they invalidate every `Item` and
  * `RecordView`, except for views of pinned buffers (large-buffers.ts).
  */
 import { DEFRAG_WORK_RATIO, SHARED_ARENAS, SHARED_FRAMES } from './arenas.js';

@@ -1,5 +1,5 @@
 /**
- * The B+tree that holds every large collection, outside the JavaScript heap (docs/decisions/0104-collections.md).
+ * The B+tree that holds every large collection, outside the JavaScript heap (docs/design/data.md#collections).
  *
  * A tree is a sequence of records, which are byte strings, addressed by rank. In a sorted tree the caller keeps them in
  * ascending byte order, and can search for them. `clone` takes constant time, since pages are shared until they change.
@@ -9,7 +9,7 @@
  * depend only on the records, never on how they are divided into pages.
  *
  * Whatever the edits were, a branch's leaves have a minimum average fill, so a tree takes at most 9/8 of its charge
- * (docs/decisions/0164-compact-collections.md).
+ * (docs/design/data.md#collections).
  */
 import { copyInto, EMPTY_BYTES, readU32 } from '../../../foundation/base/index.js';
 import { addReferences, NO_BLOCK } from './blocks.js';

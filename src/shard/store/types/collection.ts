@@ -1,5 +1,5 @@
 /**
- * What all data types except strings have in common (docs/decisions/0104-collections.md).
+ * What all data types except strings have in common (docs/design/data.md#collections).
  *
  * Each type has two parts: a `ValueType` object and a subclass of `Collection`. The subclass encodes the elements as
  * byte strings, called records. The table, checkpoints, the state hash and the undo journal see only records, and

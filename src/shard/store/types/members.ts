@@ -8,12 +8,12 @@
  *                                                   cursor on every replica
  *   length:   u8 below 255, else u8 255 | u32
  *
- * A hash within Redis' thresholds keeps its insertion order in a tree too (docs/decisions/0139-cheap-collections.md).
+ * A hash within Redis' thresholds keeps its insertion order in a tree too (docs/design/data.md#collections).
  * Such a tree is *numbered*: each record ends with a u16 sequence number, and a trailer follows the last member.
  *
  *   trailer:  nine bytes 255 | u16 next sequence number
  *
- * A hash gets another form when a field first gets an expiry (docs/decisions/0147-hash-field-expiry.md). Its fields are
+ * A hash gets another form when a field first gets an expiry (docs/design/data.md#field-expiry). Its fields are
  * then ordered by expiry, so that the expired ones come first, and the ones without an expiry last. It isn't numbered.
  *
  *   packed:      field | value | u64 expiry, or 0

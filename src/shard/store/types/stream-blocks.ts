@@ -1,6 +1,6 @@
 /**
  * Where Redis would divide a stream's entries into blocks, which is what trimming with `~` removes
- * (docs/decisions/0109-streams.md). Quorate stores no blocks. It computes their sizes from the entries alone, so the
+ * (docs/design/data.md#streams). Quorate stores no blocks. It computes their sizes from the entries alone, so the
  * result doesn't depend on a replica's pages.
  */
 import { ByteWriter, equalBytes } from '../../../foundation/base/index.js';

@@ -1,5 +1,5 @@
 /**
- * Stream entry IDs, and the encoding of numbers in a stream's records (docs/decisions/0109-streams.md).
+ * Stream entry IDs, and the encoding of numbers in a stream's records (docs/design/data.md#streams).
  *
  * An encoded number starts with a bit pattern that gives its length: 0 for one byte, 10 for two bytes, 110 for three,
  * and so on up to seven bytes. The remaining bits hold the value, big-endian. Values of 2^49 and above are encoded as

@@ -1,5 +1,5 @@
 /**
- * The messages that a stream remembers for idempotent XADD (docs/decisions/0148-newer-commands.md). Their records come
+ * The messages that a stream remembers for idempotent XADD (docs/design/data.md#streams). Their records come
  * last in the stream's sorted tree, and a stream that never used the feature has none. A producer and a message name are
  * each a length followed by bytes.
  *

@@ -1,5 +1,5 @@
 /**
- * Streams (docs/decisions/0109-streams.md). A stream is stored in two trees. The first holds the entries in ID order
+ * Streams (docs/design/data.md#streams). A stream is stored in two trees. The first holds the entries in ID order
  * (stream-entries.ts). The second is a sorted tree that holds a metadata record called the head, followed by the consumer groups
  * (stream-groups.ts) and the idempotent producers (stream-producers.ts). See stream-id.ts for
  * how numbers and IDs are encoded.

@@ -1,6 +1,6 @@
 /**
  * Goal: a read that a follower answers ahead of its unapplied entries returns the same after those entries
- * (docs/decisions/0187-local-reads.md). Method: a shard is read before and after it applies a few entries. The reads
+ * (docs/design/reads.md#linearizable-reads). Method: a shard is read before and after it applies a few entries. The reads
  * export whole keys, so they notice any change that `visitChangedKeys` fails to report.
  */
 import { expect, test } from 'vitest';

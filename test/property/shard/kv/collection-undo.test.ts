@@ -1,4 +1,4 @@
-/** Rolling back changes to large collections, which are made in place (docs/decisions/0139-cheap-collections.md). */
+/** Rolling back changes to large collections, which are made in place (docs/design/data.md#collections). */
 import { expect, test } from 'vitest';
 
 import { Prng } from '../../../../src/foundation/base/index.js';

@@ -1,5 +1,5 @@
 /**
- * Freed table memory is zeroed, but never while something can read it (docs/decisions/0154-zeroed-memory.md). Each value
+ * Freed table memory is zeroed, but never while something can read it (docs/design/security.md#freed-memory). Each value
  * repeats a unique marker, and the tests search all arenas for markers.
  */
 import { expect, test } from 'vitest';

@@ -1,6 +1,6 @@
 /**
  * Goal: no history of writes makes the arenas much larger than what the shards are charged, and deleted data is given
- * back without more writes (docs/decisions/0163-one-allocator.md). Method: random phases, each of which removes some keys
+ * back without more writes (docs/design/data.md#the-allocator). Method: random phases, each of which removes some keys
  * and then fills the memory with values of another type and size. No poll runs meanwhile, so the writes do all the work.
  */
 import { expect, test } from 'vitest';

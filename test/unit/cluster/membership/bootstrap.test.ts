@@ -1,5 +1,5 @@
 /**
- * Bootstrapping a cluster (docs/decisions/0002-bootstrap.md), with servers whose calls are delayed or lost.
+ * Bootstrapping a cluster (docs/design/cluster.md#creating-a-cluster), with servers whose calls are delayed or lost.
  */
 import { expect, test } from 'vitest';
 import type { VersionRange } from '../../../../src/foundation/base/index.js';

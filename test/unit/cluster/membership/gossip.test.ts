@@ -1,4 +1,4 @@
-/** Gossip's requests for a newer map (docs/decisions/0170-fan-out.md). */
+/** Gossip's requests for a newer map (docs/design/requests.md#fan-out). */
 import { expect, test } from 'vitest';
 import { Gossip, type GossipDeps } from '../../../../src/cluster/membership/gossip.js';
 

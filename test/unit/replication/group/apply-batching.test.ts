@@ -1,4 +1,4 @@
-/** When a follower applies the entries that it has collected (docs/decisions/0101-fewer-rounds.md). */
+/** When a follower applies the entries that it has collected (docs/design/requests.md#short-paths). */
 import { expect, test } from 'vitest';
 import { ANY_STALENESS_MS, Consistency, META_GROUP } from '../../../../src/foundation/base/index.js';
 import { readFlags } from '../../../../src/replication/group/index.js';

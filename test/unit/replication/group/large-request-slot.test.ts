@@ -1,4 +1,4 @@
-/** The paused requests of all shards together stay near a node's room for one (docs/decisions/0072-work-budget.md). */
+/** The paused requests of all shards together stay near a node's room for one (docs/design/data.md#the-work-budget). */
 import { expect, test } from 'vitest';
 import { LargeRequestSlot, type Machine } from '../../../../src/replication/group/index.js';
 

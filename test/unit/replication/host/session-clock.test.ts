@@ -1,4 +1,4 @@
-/** The clock that dates sessions never goes backward, and clients can't run it out (decision 0012). */
+/** The clock that dates sessions never goes backward, and clients can't run it out (docs/design/sessions.md). */
 import { expect, test } from 'vitest';
 
 import { SessionClock } from '../../../../src/replication/host/session-clock.js';

@@ -1,5 +1,5 @@
 /**
- * Work that has to wait for the log write in flight starts no turn (docs/decisions/0101-fewer-rounds.md). The host is not
+ * Work that has to wait for the log write in flight starts no turn (docs/design/requests.md#short-paths). The host is not
  * started, so there are no ticks, which would start turns too.
  */
 import { afterEach, expect, test, vi } from 'vitest';

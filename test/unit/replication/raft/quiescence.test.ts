@@ -1,5 +1,5 @@
 /**
- * Quiescence in the Raft core (docs/decisions/0006-quiescence.md): when a replica quiesces, what it rejects while
+ * Quiescence in the Raft core (docs/design/raft.md#idle-groups): when a replica quiesces, what it rejects while
  * quiesced, and what wakes it.
  */
 import { expect, test } from 'vitest';

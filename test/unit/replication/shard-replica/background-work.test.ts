@@ -1,4 +1,4 @@
-/** How many batches of cleanup a leader has in flight (docs/decisions/0167-background-work.md). */
+/** How many batches of cleanup a leader has in flight (docs/design/memory.md#background-work). */
 import { expect, test } from 'vitest';
 
 import {

@@ -1,4 +1,4 @@
-/** Encryption at rest in one node's storage (docs/decisions/0152-encryption-at-rest.md). */
+/** Encryption at rest in one node's storage (docs/design/security.md#encryption-at-rest). */
 import { readFileSync } from 'node:fs';
 import * as fc from 'fast-check';
 import { describe, expect, it, vi } from 'vitest';

@@ -1,4 +1,4 @@
-/** Decision 0001: a shard's commands are sent in arrival order, and a leader change doesn't reorder them. */
+/** docs/design/requests.md#order: a shard's commands are sent in arrival order, and a leader change doesn't reorder them. */
 import { expect, test } from 'vitest';
 import { getCommand, RecordingSink, setCommand } from '../../../support/loop/commands.js';
 import { GatewayWorld } from '../../../support/loop/gateway.js';

@@ -1,4 +1,4 @@
-/** Slices of long results travel between nodes in frames that may be lost (docs/decisions/0133-streamed-replies.md). */
+/** Slices of long results travel between nodes in frames that may be lost (docs/design/requests.md#long-replies). */
 import { expect, test } from 'vitest';
 
 import { ByteWriter, ClientMemory, InputBudget } from '../../../../src/foundation/base/index.js';

@@ -1,4 +1,4 @@
-/** A shard's streamed results, as the node that reads them sees them (docs/decisions/0133-streamed-replies.md). */
+/** A shard's streamed results, as the node that reads them sees them (docs/design/requests.md#long-replies). */
 import { expect, test, vi } from 'vitest';
 
 import {

@@ -1,4 +1,4 @@
-/** The progress of a load, and which shards wait for it (docs/decisions/0166-restarts.md). */
+/** The progress of a load, and which shards wait for it (docs/design/storage.md#restarts). */
 import { readFileSync } from 'node:fs';
 import { expect, test } from 'vitest';
 

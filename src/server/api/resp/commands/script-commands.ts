@@ -1,6 +1,6 @@
 /**
  * The EVAL family of commands, FCALL and SCRIPT. A script is sent as one command to its keys' shard, which runs it when the
- * log entry is applied (docs/decisions/0041-scripts.md). If its declared keys are in multiple shards, it runs as a
+ * log entry is applied (docs/design/data.md#scripts). If its declared keys are in multiple shards, it runs as a
  * cross-shard transaction.
  */
 import { assert, gather } from '../../../../foundation/base/index.js';

@@ -1,6 +1,6 @@
 /**
  * Collects the facts that a script needs, and appends them to its request
- * (docs/decisions/0149-facts-outside-the-state.md). The arguments are those of EVAL.
+ * (docs/design/data.md#facts-for-scripts). The arguments are those of EVAL.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../../../foundation/base/index.js';
 import { internalClient, Request } from '../../../gateway/port.js';

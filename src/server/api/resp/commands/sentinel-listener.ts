@@ -1,5 +1,5 @@
 /**
- * The commands of a Sentinel listener (docs/decisions/0143-sentinel.md). Its clients may have no user, so nothing here
+ * The commands of a Sentinel listener (docs/design/clients.md#sentinel). Its clients may have no user, so nothing here
  * may reach data, users or other clients.
  *
  * With `auth=off`, any AUTH is accepted unchecked, so that the listener can't be used to guess passwords.

@@ -1,4 +1,4 @@
-/** SESSION, the command of resumable connections (docs/internals/resumable-connections.md). */
+/** SESSION, the command of resumable connections (docs/reference/resumable-connections.md). */
 import type { ConnectionSession, FenceOutcome } from '../../../gateway/port.js';
 import {
   ArgumentError,

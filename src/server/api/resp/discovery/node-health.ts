@@ -1,5 +1,5 @@
 /**
- * Decides which nodes a client should use, from what this node already knows (docs/decisions/0143-sentinel.md). Health
+ * Decides which nodes a client should use, from what this node already knows (docs/design/clients.md#sentinel). Health
  * depends on which nodes are heard rather than on leaders, so an election doesn't affect it, and neither does quiescence.
  */
 import { hasSlots, type NodeId } from '../../../../foundation/base/index.js';

@@ -1,5 +1,5 @@
 /**
- * Chooses the *primary*, which is the node that Sentinel clients are sent to (docs/decisions/0143-sentinel.md). Every
+ * Chooses the *primary*, which is the node that Sentinel clients are sent to (docs/design/clients.md#sentinel). Every
  * node accepts every command, so the choice is only advice. Nodes compare their choices in surveys, and the one with
  * the highest epoch wins. Nothing is sent until a client has asked for the primary.
  *

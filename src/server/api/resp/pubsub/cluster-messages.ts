@@ -2,7 +2,7 @@
  * Cluster-wide Pub/Sub. A message that is published on one node reaches the subscribers on every node, and the
  * publisher gets their count. PUBSUB also covers all nodes. A Redis Cluster client gets only this node's answer,
  * because it queries each node itself. A subscriber that may have missed a message is disconnected
- * (docs/decisions/0159-subscribers-miss-nothing.md).
+ * (docs/design/reads.md#pubsub).
  *
  *   a message (cluster/bus/publications.ts)   u8 kind | its origin (resent-messages.ts) | u32 length + channel | message
  *

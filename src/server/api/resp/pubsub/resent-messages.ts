@@ -1,6 +1,6 @@
 /**
  * Recognizes the messages that a resumable connection has published again, because it lost its node before the reply
- * (docs/decisions/0159-subscribers-miss-nothing.md). Each node delivers such a message only if it hasn't yet.
+ * (docs/design/reads.md#pubsub). Each node delivers such a message only if it hasn't yet.
  *
  * An error for a resent PUBLISH would be simpler, but Celery and RQ publish with their results, and would fail jobs
  * that have succeeded.

@@ -1,6 +1,6 @@
 /**
  * Counts the subscribers of all nodes for a script that uses the result of PUBLISH
- * (docs/decisions/0149-facts-outside-the-state.md#facts-for-scripts).
+ * (docs/design/data.md#facts-for-scripts).
  *
  *   subscriberFacts   u32 size limit for a list of all subscriptions | (u32 length + channel)…
  *   its reply         u8 coverage | facts (shard/kv/scripts/script-facts.ts)

@@ -1,6 +1,6 @@
 /**
  * Gives a client with CLIENT TRACKING the invalidations for its own writes in time
- * (docs/decisions/0162-order-of-signals.md). An invalidation follows the replies to all commands received so far. So it
+ * (docs/design/reads.md#the-order-of-signals). An invalidation follows the replies to all commands received so far. So it
  * is enough to hold back a write's result until its invalidations are queued.
  *
  *   sent --each cached key that it names is invalidated-----------------------> delivered

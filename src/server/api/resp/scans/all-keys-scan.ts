@@ -1,7 +1,7 @@
 /**
  * KEYS reads a few shards at a time. Unlike in Redis, it doesn't block other clients' commands. Its reply begins with the
  * number of keys, so the node collects all of them in its memory for clients, and then sends them as the client reads
- * (docs/decisions/0133-streamed-replies.md#keys).
+ * (docs/design/requests.md#long-replies).
  */
 import { ByteWriter, type SlotRange } from '../../../../foundation/base/index.js';
 import type { Gathering } from '../../../gateway/port.js';

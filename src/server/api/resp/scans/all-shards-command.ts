@@ -3,7 +3,7 @@
  *
  * Each shard's query goes through the gateway, which routes commands to shard leaders. A query runs only if the shard
  * has exactly the keys that this node's shard map assigns to it. If keys have moved, the gateway gets a newer map and
- * returns STALE_MAP (docs/decisions/0111-rerouting.md). The remaining slots are then sent to their new shards in
+ * returns STALE_MAP (docs/design/moving-keys.md#rerouting). The remaining slots are then sent to their new shards in
  * another round. One of those shards may also have keys that an earlier round covered, and the command would run on
  * those keys twice. What happens then depends on the command. DBSIZE starts over. FLUSHALL and FLUSHDB run again in
  * that shard.

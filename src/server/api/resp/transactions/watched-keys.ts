@@ -1,4 +1,4 @@
-/** A connection's watched keys, and the node's upkeep of their markers in the shards (docs/decisions/0158-watch.md). */
+/** A connection's watched keys, and the node's upkeep of their markers in the shards (docs/design/transactions.md#watch). */
 import { ByteReader, ByteWriter, copyBytes } from '../../../../foundation/base/index.js';
 import { internalClient, Request, type CommandGateway } from '../../../gateway/port.js';
 import { MARKER_LEASE_MS } from '../../../../shard/kv/index.js';

@@ -1,4 +1,4 @@
-/** A follower's linearizable reads: which entries they wait for, and their order (docs/decisions/0187-local-reads.md). */
+/** A follower's linearizable reads: which entries they wait for, and their order (docs/design/reads.md#linearizable-reads). */
 import { expect, test } from 'vitest';
 import {
   appendCommand,

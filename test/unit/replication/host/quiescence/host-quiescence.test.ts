@@ -1,6 +1,6 @@
 /**
  * Idle groups on real hosts quiesce, send nothing, and wake only when they must
- * (docs/decisions/0006-quiescence.md).
+ * (docs/design/raft.md#idle-groups).
  */
 import { expect, test } from 'vitest';
 import { decodeRaftFrame, RaftFrameWriter } from '../../../../../src/replication/codec/index.js';

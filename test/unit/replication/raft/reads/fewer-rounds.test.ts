@@ -1,4 +1,4 @@
-/** Reads that need no round or share one, and rounds that go to one follower (docs/decisions/0101-fewer-rounds.md). */
+/** Reads that need no round or share one, and rounds that go to one follower (docs/design/requests.md#short-paths). */
 import { expect, test } from 'vitest';
 import type { Raft, ReadOutcome } from '../../../../../src/replication/raft/index.js';
 import {

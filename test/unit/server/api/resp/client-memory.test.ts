@@ -1,4 +1,4 @@
-/** One budget bounds the memory of all clients: first by backpressure, then by disconnecting (docs/internals/spec.md, B16). */
+/** One budget bounds the memory of all clients: first by backpressure, then by disconnecting (docs/design/guarantees.md, B16). */
 import { expect, test, vi } from 'vitest';
 
 import { ByteWriter, READ_GRACE_MS, WRITE_GRACE_MS } from '../../../../../src/foundation/base/index.js';

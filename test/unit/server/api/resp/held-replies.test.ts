@@ -1,4 +1,4 @@
-/** A pipeline's replies leave in one write (docs/decisions/0103-short-paths.md). The test delivers results one by one. */
+/** A pipeline's replies leave in one write (docs/design/requests.md#short-paths). The test delivers results one by one. */
 import { describe, expect, it } from 'vitest';
 import { multibulk, RespHarness } from './resp-harness.js';
 

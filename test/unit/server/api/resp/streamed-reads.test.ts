@@ -1,4 +1,4 @@
-/** Reads whose results exceed the limit on a whole result (docs/decisions/0133-streamed-replies.md). */
+/** Reads whose results exceed the limit on a whole result (docs/design/requests.md#long-replies). */
 import { describe, expect, test } from 'vitest';
 
 import { liveBlocks } from '../../../shard/kv/types/types-driver.js';

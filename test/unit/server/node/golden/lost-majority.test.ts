@@ -1,5 +1,5 @@
 /**
- * Pins the first log entries of a replica that continues alone (docs/decisions/0018-lost-majority.md), for a shard and
+ * Pins the first log entries of a replica that continues alone (docs/design/cluster.md#lost-majorities), for a shard and
  * for the meta group, in test/golden/lost-majority-v1.json. See also records.test.ts.
  */
 import { readFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** Stamps and markers in one shard (decision 0158). */
+/** Stamps and markers in one shard (docs/design/transactions.md#watch). */
 import { expect, test } from 'vitest';
 
 import { appendCommand, ByteWriter } from '../../../../../src/foundation/base/index.js';

@@ -1,4 +1,4 @@
-/** Sessions, stored replies and markers stay within the shard's budget (decision 0011). */
+/** Sessions, stored replies and markers stay within the shard's budget (docs/design/memory.md#admission). */
 import { expect, test } from 'vitest';
 
 import { NODE_SESSION_WINDOW } from '../../../../../src/shard/kv/index.js';

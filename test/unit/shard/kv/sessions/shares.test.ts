@@ -1,4 +1,4 @@
-/** How a shard shares its table among users, and what it remembers of closed sessions (decision 0012). */
+/** How a shard shares its table among users, and what it remembers of closed sessions (docs/design/sessions.md). */
 import { describe, expect, it } from 'vitest';
 
 import { ConnectionSessions } from '../../../../../src/shard/kv/sessions/connection-sessions.js';

@@ -1,4 +1,4 @@
-/** The results of `idempotent` calls are limited instead of evicted (docs/decisions/0183-what-is-evictable.md). */
+/** The results of `idempotent` calls are limited instead of evicted (docs/design/memory.md#what-is-evictable). */
 import { describe, expect, it } from 'vitest';
 import { encodeEvict, encodeLimitLeases, encodeRaiseVersion } from '../../../../../src/shard/kv/index.js';
 import { Item, type ItemRef } from '../../../../../src/shard/store/index.js';
