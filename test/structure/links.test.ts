@@ -48,12 +48,9 @@ describe('links', () => {
     ]);
   });
 
-  it('lead from the two index pages to every page in docs/', () => {
-    const indexes = ['docs/README.md', 'docs/README.md#design'];
-    const listed = indexes.flatMap((index) => [
-      index,
-      ...linksOf(index, read(index)).map(({ file }) => file),
-    ]);
+  it('lead from the index to every page in docs/', () => {
+    const index = 'docs/README.md';
+    const listed = [index, ...linksOf(index, read(index)).map(({ file }) => file)];
     expect(pages.filter((page) => page.startsWith('docs/') && !listed.includes(page))).toEqual([]);
   });
 });

@@ -32,6 +32,9 @@ const SIGNATURE_PARTS = /(?:^#+ (?:Type Parameters|Parameters|Returns)\n(?:(?!#|
 const RELATIVES = /^#+ (?:Inherited from|Overrides|Extended by)\n(?:(?!#|\*\*\*).*\n)*/gm;
 /** Table rows that only repeat a field of the type in the row above. */
 const NESTED_FIELDS = /^\| `\S+\.\w+\??` \|.* \| - \|\n/gm;
+/** An item of the list under "Extends". */
+const PARENT = /^- \[`(\w+)`\]\(#[\w-]+\)/gm;
+const PROPERTIES = /(?<=^#### Properties\n\n)(\| Property .*\n\| -.*\n)((?:\|.*\n)+)/m;
 const TYPE_LINK = /\[`(\w+)`\]\(#[\w-]+\)/g;
 
 const read = (file: string): string => readFileSync(path.resolve(ROOT, file), 'utf8');
@@ -60,6 +63,26 @@ function shorten(markdown: string): string {
     .replaceAll(/^#+ (?:Call|Get) Signature\n\n|<a id="[\w-]+"><\/a> ?| +$/gm, '');
 }
 
+/** A property that a type takes unchanged from one that it extends is described only there. */
+function withoutInherited(markdown: string): string {
+  const sections = markdown.split(/^(?=### )/m);
+  const sectionOf = (name: string): string => sections.find((text) => /^### (\w+)/.exec(text)?.[1] === name) ?? '';
+  const shortened = sections.map((section) => {
+    const parents = [...section.matchAll(PARENT)].map(([, name = '']) => sectionOf(name)).join('');
+    return section.replace(PROPERTIES, (_, head: string, body: string) => {
+      const rows = body.split(/(?<=\n)/);
+      const own = rows.filter((row) => !parents.includes(row));
+      const inherited = rows.filter((row) => !own.includes(row)).map((row) => /`.+?`/.exec(row)?.[0]);
+      const parts = [
+        own.length > 0 && head + own.join(''),
+        inherited.length > 0 && `Inherited: ${inherited.join(', ')}\n`,
+      ];
+      return parts.filter(Boolean).join('\n');
+    });
+  });
+  return shortened.join('');
+}
+
 /** TypeDoc and GitHub number repeated anchors differently. */
 function withGitHubAnchors(markdown: string): string {
   const anchors = new Map<string, string | undefined>();
@@ -76,5 +99,5 @@ export function writeSdkPage(): void {
   run(`node node_modules/typedoc/bin/typedoc --out ${OUT}`);
   const markdown = read(path.join(HERE, OUT, 'README.md'));
   rmSync(path.join(HERE, OUT), { recursive: true });
-  writeFileSync(path.join(ROOT, SDK_PAGE), withFingerprint(`${HEAD}${withGitHubAnchors(shorten(markdown)).trim()}\n\n`));
+  writeFileSync(path.join(ROOT, SDK_PAGE), withFingerprint(`${HEAD}${withGitHubAnchors(withoutInherited(shorten(markdown))).trim()}\n\n`));
 }

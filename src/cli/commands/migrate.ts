@@ -199,7 +199,7 @@ const FOLLOW_HELP = `
 The cluster selected by --context or --endpoint becomes the copy. It serves reads but rejects writes until you run
 \`quorate promote\`. This command runs until then. You can kill it at any time; it resumes when restarted.
 \`quorate status\` shows the lag. Keys in all databases are copied with their TTLs. Users, rules and settings are not copied.
-See docs/guides/migration.md.`;
+See docs/guides/standby.md.`;
 
 /** `quorate follow`: keeps the cluster in sync as a read-only copy of another Quorate cluster, until it is promoted. */
 export function defineFollow(command: Command, { cluster }: CommandSetup): void {

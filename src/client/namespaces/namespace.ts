@@ -1,4 +1,4 @@
-/** The public types of namespaces. docs/guides/sdk.md explains them with examples. */
+/** The public types of namespaces. docs/guides/read-through.md explains them with examples. */
 /// <reference lib="esnext.disposable" preserve="true" />
 import type { Duration } from '../arguments.js';
 import type { AbortSource, PlatformSignal } from '../calls/waits.js';

@@ -68,7 +68,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'work_memory',
-    what: "The memory that a request uses at a time, including the old values for a rollback. While it is built, the result of a [set operation](../design/requests.md#long-replies) may use the shard's free memory and a quarter of the setting",
+    what: "The memory that a request uses at a time, including the old values for a rollback. While it is built, the result of a set operation may use the shard's free memory and a quarter of the setting",
     value: { setting: 'work.memoryMax' },
     errors: ['exceeded its memory budget'],
   },
@@ -178,9 +178,9 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'reply_bytes',
-    what: 'A reply that is built whole, such as that of a pop, a script, or a transaction that writes. Reads of collections are [streamed](../design/requests.md#long-replies) and have no limit, also in [read-only transactions](../design/requests.md#long-replies). A larger `MGET` is [streamed](../design/requests.md#long-replies) if a copy of its values fits into the free memory for clients. Other reads, such as `DUMP` or a transaction of many `GET`s, may exceed the limit with half of the free memory for clients, up to 1 GiB',
+    what: 'A reply that is built whole, such as that of a pop, a script, or a transaction that writes. Reads of collections are streamed and have no limit, also in read-only transactions. A larger `MGET` is streamed if a copy of its values fits into the free memory for clients. Other reads, such as `DUMP` or a transaction of many `GET`s, may exceed the limit with half of the free memory for clients, up to 1 GiB',
     value: {
-      fixed: `A quarter of the shard's memory, but at least ${protocol.RESULT_BYTES_MAX} bytes and at most ${protocol.SLICED_RESULT_BYTES_MAX} bytes. [Across shards](../design/requests.md#long-replies), \`memory.max\` limits the total in the same way. ${protocol.RESULT_BYTES_MAX} bytes and ${kv.REPLY_ELEMENTS_MAX} elements for each call of a script, and in gRPC [without parts](grpc.md#long-replies)`,
+      fixed: `A quarter of the shard's memory, but at least ${protocol.RESULT_BYTES_MAX} bytes and at most ${protocol.SLICED_RESULT_BYTES_MAX} bytes. Across shards, \`memory.max\` limits the total in the same way. ${protocol.RESULT_BYTES_MAX} bytes and ${kv.REPLY_ELEMENTS_MAX} elements for each call of a script, and in gRPC [without parts](grpc.md#long-replies)`,
       why: MEMORY,
     },
     errors: [
@@ -192,7 +192,7 @@ export const REQUEST_LIMITS: readonly RequestLimit[] = [
   },
   {
     name: 'keys_reply',
-    what: "The reply to `KEYS`, which may use all of the node's [memory for clients](../design/requests.md#client-memory), a part of the setting",
+    what: "The reply to `KEYS`, which may use all of the node's memory for clients, a part of the setting",
     value: { setting: 'memory.max' },
     errors: ['KEYS matched too many keys'],
   },
@@ -447,7 +447,7 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   },
   {
     name: 'client_memory',
-    what: 'The memory of all clients of a node, which is [a part of the setting](../design/requests.md#client-memory)',
+    what: 'The memory of all clients of a node, which is a part of the setting',
     value: { setting: 'memory.max' },
     redis: 'None (`maxmemory-clients`)',
     effect: 'Large requests wait, and then the largest consumers are disconnected',
@@ -455,7 +455,7 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   },
   {
     name: 'pending_commands',
-    what: "A node's commands that haven't been answered yet, which get [a part of the setting](../design/memory.md#admission), up to 64 MiB",
+    what: "A node's commands that haven't been answered yet, which get a part of the setting, up to 64 MiB",
     value: { setting: 'memory.max' },
     effect: 'Connections and streams wait, and unary gRPC calls fail with `OVERLOADED`',
     metric: 'overloaded_total{reason="pending"}',
@@ -485,25 +485,25 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   },
   {
     name: 'sessions',
-    what: "A shard's [sessions](../design/sessions.md#limits), and the replies that it stores for them. A user gets more only while it holds less than is free. They count against the shard's budget",
+    what: "A shard's sessions, and the replies that it stores for them. A user gets more only while it holds less than is free. They count against the shard's budget",
     value: { fixed: `${kv.SESSIONS_MAX} sessions and ${kv.STORED_REPLIES_MAX} replies`, why: MEMORY },
     effect: "The user's writes wait",
   },
   {
     name: 'stored_replies',
-    what: 'The memory for the long replies that a shard [stores](../design/sessions.md#limits) until they have been received. It is shared in the same way',
+    what: 'The memory for the long replies that a shard stores until they have been received. It is shared in the same way',
     value: { fixed: `${kv.LONG_REPLY_BYTES_MAX} bytes, and one more reply for each user`, why: MEMORY },
     effect: "The user's writes that return data wait",
   },
   {
     name: 'unacknowledged_pops',
-    what: 'The popped elements that a shard keeps for [redelivery](../design/guarantees.md#popped-elements) until their replies have been written',
+    what: 'The popped elements that a shard keeps for redelivery until their replies have been written',
     value: { fixed: `${kv.UNACKNOWLEDGED_BYTES_MAX} bytes`, why: MEMORY },
     effect: 'Pops wait',
   },
   {
     name: 'waiters',
-    what: 'The [blocked commands](../design/sessions.md#blocking-commands) that wait on the shards that a node leads',
+    what: 'The blocked commands that wait on the shards that a node leads',
     value: { fixed: `${WAITERS_BYTES_MAX} bytes`, why: MEMORY },
     effect: 'Further commands poll their keys, and may be served out of order',
   },
@@ -515,7 +515,7 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   },
   {
     name: 'cross_shard_transactions',
-    what: "A shard's unfinished [cross-shard transactions](../design/transactions.md#across-shards)",
+    what: "A shard's unfinished cross-shard transactions",
     value: {
       fixed: `${kv.PREPARED_MAX} prepared ones with ${kv.PREPARED_BYTES_MAX} bytes of commands, and ${kv.COMMITS_MAX} committed ones`,
       why: MEMORY,

@@ -1,6 +1,5 @@
 /**
- * What an orchestrator may conclude from `/readyz`, `node can-stop`, a graceful shutdown and `status` (decisions 0019,
- * 0031).
+ * What an orchestrator may conclude from `/readyz`, `node can-stop`, a graceful shutdown and `status` (docs/design/cluster.md).
  */
 import { expect, test } from 'vitest';
 import { must } from '../../../src/foundation/base/index.js';
