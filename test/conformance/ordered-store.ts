@@ -163,7 +163,7 @@ export function orderedStoreSuite(makeHost: () => StoreHost): void {
     await close(store);
   });
 
-  it('E67 rejects a second open with an error code, and fails every call after close', async () => {
+  it('rejects a second open with an error code, and fails every call after close', async () => {
     const host = makeHost();
     const { open, scan, close } = calls(host);
     const path = host.freshPath();

@@ -194,7 +194,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(b.numbers('raft').sort()).toEqual([1, 2]);
     });
 
-    it('E114 carries a frame of 8 MiB whole', async () => {
+    it('carries a frame of 8 MiB whole', async () => {
       const [a, b] = await pair('raft');
       const frame = new Uint8Array(8 * MIB);
       for (let i = 0; i < frame.length; i += 4099) frame[i] = i & 255;
@@ -203,7 +203,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(Buffer.compare(b.frames[0]?.bytes as Uint8Array, frame)).toBe(0);
     });
 
-    it('E114 carries a head and a body as one frame, and copies the head', async () => {
+    it('carries a head and a body as one frame, and copies the head', async () => {
       const [a, b] = await pair('raft');
       const frame = Uint8Array.from({ length: 600_000 }, (_, i) => i % 251);
       const head = frame.slice(0, 300_000);
@@ -226,7 +226,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(a.count('drain 2 bulk')).toBe(1);
     });
 
-    it('E71 a flooded forward channel does not hold up raft frames', async () => {
+    it('a flooded forward channel does not hold up raft frames', async () => {
       const [a, b] = await pair('raft');
       await link(a, b, 'forward');
       while (a.network.send(2, 'forward', numbered(0, 1 * MIB)));
@@ -255,7 +255,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(later.numbers('forward')).toEqual([2]);
     });
 
-    it('E141 reports each exit of a peer process once', async () => {
+    it('reports each exit of a peer process once', async () => {
       const [a, b] = await pair('raft');
       const { address } = b;
       await stop(b);
@@ -282,7 +282,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       await world.until('frame', () => moved.frames.length === 1);
     });
 
-    it('E24 drops a node of another cluster', async () => {
+    it('drops a node of another cluster', async () => {
       world = createWorld();
       const a = await node(1);
       const b = await node(2, { clusterId: 'beta' });
@@ -295,7 +295,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       for (const each of [a, b]) expect([each.events, each.frames, each.heard]).toEqual([[], [], 0]);
     });
 
-    it('E125 drops a node that does not support the active cluster version, and accepts one that does', async () => {
+    it('drops a node that does not support the active cluster version, and accepts one that does', async () => {
       world = createWorld();
       const newer = { known: { min: 1, max: 3 }, inForce: 2 };
       const a = await node(1, {}, undefined, newer);
@@ -320,7 +320,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect([d.events, d.frames]).toEqual([[], []]);
     });
 
-    it('E24 drops an unexpected node at an address', async () => {
+    it('drops an unexpected node at an address', async () => {
       world = createWorld();
       const a = await node(1);
       const b = await node(2);
@@ -331,7 +331,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(b.events).toEqual([]);
     });
 
-    it('E154 reports which node answered at the address of another node', async () => {
+    it('reports which node answered at the address of another node', async () => {
       world = createWorld();
       const a = await node(1);
       const b = await node(2);
@@ -346,7 +346,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(a.events).toEqual([]);
     });
 
-    it('E24 drops an earlier run of a node once a later run has connected', async () => {
+    it('drops an earlier run of a node once a later run has connected', async () => {
       world = createWorld();
       const a = await node(1);
       const later = await node(2, { bootNumber: 5, nonce: 'later' });
@@ -363,7 +363,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       await world.until('the later one is heard', () => a.frames.length === 1);
     });
 
-    it('E121 a later run waits while an earlier one is active, and the earlier links close once the meta group registers it', async () => {
+    it('a later run waits while an earlier one is active, and the earlier links close once the meta group registers it', async () => {
       world = createWorld();
       const a = await node(1);
       const earlier = await node(2);
@@ -391,7 +391,7 @@ export function peerNetworkSuite(name: string, createWorld: () => PeerWorld): vo
       expect(a.numbers('raft').includes(66)).toBe(false);
     });
 
-    it('E121 drops a copy of a running node', async () => {
+    it('drops a copy of a running node', async () => {
       world = createWorld();
       const a = await node(1);
       const original = await node(2);

@@ -25,19 +25,19 @@ function play(
   return total;
 }
 
-test('E27 replies are correct when leaders are partitioned with writes in flight', () => {
+test('replies are correct when leaders are partitioned with writes in flight', () => {
   const total = play('conflicts');
   expect(total.cuts).toBeGreaterThan(SEEDS);
   expect(total.acknowledged).toBeGreaterThan(100 * SEEDS);
 });
 
-test('E105 a key that expired under one leader stays expired, regardless of the clock of the next leader', () => {
+test('a key that expired under one leader stays expired, regardless of the clock of the next leader', () => {
   const total = play('expiry');
   expect(total.transfers).toBeGreaterThan(SEEDS);
   expect(total.gone).toBeGreaterThan(10 * SEEDS);
 });
 
-test('E105 a key stays expired when its leader hands over right after a read has seen it expire', () => {
+test('a key stays expired when its leader hands over right after a read has seen it expire', () => {
   expect(play('handover').gone).toBeGreaterThan(10 * SEEDS);
 });
 
@@ -45,6 +45,6 @@ test('a follower with a slow disk answers a read only once it has applied the wr
   expect(play('lag').acknowledged).toBeGreaterThanOrEqual(2 * SEEDS);
 });
 
-test('E111 a quiesced group elects a new leader when its leader dies, and catches up returning replicas', () => {
+test('a quiesced group elects a new leader when its leader dies, and catches up returning replicas', () => {
   expect(play('sleep').sleeps).toBeGreaterThanOrEqual(4 * SEEDS);
 });

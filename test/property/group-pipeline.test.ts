@@ -118,10 +118,10 @@ function runPipelines(seed: number, voters: readonly number[]): void {
   }
 }
 
-test('E107 pipelines on a group with one replica', () => {
+test('pipelines on a group with one replica', () => {
   for (let seed = 1; seed <= 25; seed++) runPipelines(seed, [1]);
 });
 
-test('E107 pipelines on a leader with slow followers', () => {
+test('pipelines on a leader with slow followers', () => {
   for (let seed = 1; seed <= 25; seed++) runPipelines(seed, [1, 2, 3]);
 });

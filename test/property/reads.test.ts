@@ -140,7 +140,7 @@ function drawRates(prng: Prng): number[] {
   return [1, 2, 3].map(() => 0.96 + prng.unit() * 0.09);
 }
 
-test('E7 E8 no read misses an acknowledged write, under leases and any clock drift that they allow', () => {
+test('no read misses an acknowledged write, under leases and any clock drift that they allow', () => {
   const totals = new Map<Way, number>();
   let underLease = 0;
   // The minimum counts below are averages, which fewer seeds don't reach.
@@ -155,7 +155,7 @@ test('E7 E8 no read misses an acknowledged write, under leases and any clock dri
   expect(underLease).toBeGreaterThan(63 * seeds);
 });
 
-test('E7 without leases, any clock speed is safe and no read uses a lease', () => {
+test('without leases, any clock speed is safe and no read uses a lease', () => {
   for (let seed = 1; seed <= seedsToPlay(4); seed++) {
     const counts = play(seed, [0.4, 1, 1.2], null);
     expect([counts.underLease, counts.acknowledged > 100]).toEqual([0, true]);

@@ -36,7 +36,7 @@ const OUTPUT_BYTES_MAX = 2 * 1024 * 1024;
 const pipeline = fc.array(command, { minLength: 1, maxLength: 40 });
 
 describe('a pipeline', () => {
-  it('E95 E136 E138 gets the same replies as its commands sent one by one, however it is split, whichever shard is slow, and however the client reads', async () => {
+  it('gets the same replies as its commands sent one by one, however it is split, whichever shard is slow, and however the client reads', async () => {
     await fc.assert(
       fc.property(pipeline, fc.array(fc.nat(), { minLength: 1, maxLength: 50 }), (commands, choices) => {
         const bytes = commands.map((words) => multibulk(...words.map(latin1))).join('');
@@ -67,7 +67,7 @@ describe('a pipeline', () => {
 });
 
 describe('arbitrary bytes', () => {
-  it('E94 never break the server, which replies, closes the connection, or waits', async () => {
+  it('never break the server, which replies, closes the connection, or waits', async () => {
     const piece = fc.oneof(
       fc.constantFrom(
         '*',

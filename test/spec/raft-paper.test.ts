@@ -176,7 +176,7 @@ describe('5.3 log replication', () => {
     expect([raft.lastIndex, raft.termAt(3)]).toEqual([3, 3]);
   });
 
-  test('E28 entries that are already present do not truncate the log', () => {
+  test('entries that are already present do not truncate the log', () => {
     const raft = makeFollower(IDS, makeEntries([1, 1, 1, 1]));
     raft.step(makeMessage('append', { term: 1, prevIndex: 1, prevTerm: 1, entries: makeEntries([1], 2) }));
     expect(raft.lastIndex).toBe(4);
@@ -228,7 +228,7 @@ describe('5.4 safety', () => {
     }
   });
 
-  test('E11 5.4.2 only entries of the leader’s own term commit by counting', () => {
+  test('5.4.2 only entries of the leader’s own term commit by counting', () => {
     const raft = makeLeader(IDS, makeEntries([1, 2]));
     acknowledge(raft, 2, 1);
     expect(raft.commit).toBe(0);
@@ -238,7 +238,7 @@ describe('5.4 safety', () => {
     expect(raft.commit).toBe(3);
   });
 
-  test('E29 an append that conflicts with a committed entry stops the replica', () => {
+  test('an append that conflicts with a committed entry stops the replica', () => {
     const raft = makeFollower(IDS, makeEntries([1, 1]), {}, { hardState: { term: 1, vote: 0, commit: 2 } });
     const append = { term: 2, prevIndex: 0, prevTerm: 0, entries: makeEntries([2, 2]) };
     expect(() => raft.step(makeMessage('append', append))).toThrow(

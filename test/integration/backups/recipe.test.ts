@@ -82,7 +82,7 @@ it('the documented steps restore a prefix and a whole cluster; a killed restore 
   }
 });
 
-it('E239 the recipe undoes a FLUSHALL', async () => {
+it('the recipe undoes a FLUSHALL', async () => {
   const [archive = '', ...lines] = recipeLines('Undo a FLUSHALL');
   expect(lines).toHaveLength(3);
   const node = await singleNode('flushed', 4);

@@ -13,7 +13,7 @@ beforeEach(() => {
 });
 afterEach(() => sandbox.close());
 
-it('E50 E51 a node killed during a checkpoint has every acknowledged write after a restart', async () => {
+it('a node killed during a checkpoint has every acknowledged write after a restart', async () => {
   const counts = await killDuringCheckpoints(sandbox, ROUNDS);
   expect(counts.rounds).toBe(ROUNDS);
   expect(counts.files, 'checkpoints were there').toBeGreaterThan(0);

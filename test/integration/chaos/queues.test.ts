@@ -4,7 +4,7 @@ import { it } from 'vitest';
 import { runExperiment } from '../../libraries/queues/experiment/experiment.js';
 import { QUEUE_LIBRARIES } from '../../libraries/queues/libraries.js';
 
-it("E216 BullMQ runs every acknowledged job while the leader and the worker's node are killed", async (context) => {
+it("BullMQ runs every acknowledged job while the leader and the worker's node are killed", async (context) => {
   const missing = QUEUE_LIBRARIES.bullmq.whyMissing();
   if (missing !== null) context.skip(missing);
   const notes: string[] = [];

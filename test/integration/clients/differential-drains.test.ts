@@ -9,7 +9,7 @@ const SEEDS = [1, 2, 3];
 const sandbox = new Sandbox();
 afterEach(() => sandbox.close());
 
-it('E281 each element is delivered or still stored, as in Redis', async (context) => {
+it('each element is delivered or still stored, as in Redis', async (context) => {
   if (!hasRedis()) context.skip(NO_REDIS);
   const [redis, quorate] = [await startRedis(sandbox), await startTinyNode(sandbox, 4)];
   for (const seed of SEEDS) {

@@ -12,7 +12,7 @@ const SEEDS = [1, 2, 3];
 const sandbox = new Sandbox();
 afterEach(() => sandbox.close());
 
-it('E251 concurrent scripts get their own time and random numbers', async (context) => {
+it('concurrent scripts get their own time and random numbers', async (context) => {
   if (!hasRedis()) context.skip(NO_REDIS);
   const { ports } = await startServers(sandbox, 4);
   for (const seed of SEEDS) expect(await runConcurrentScripts(ports, seed)).toEqual([]);

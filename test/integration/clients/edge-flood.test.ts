@@ -50,7 +50,7 @@ async function flood(address: string, name: string, responses: Map<string, numbe
 }
 
 it(
-  'E71 E101 a forwarded flood starts no election, every command gets a reply, and the cluster is healthy afterward',
+  'a forwarded flood starts no election, every command gets a reply, and the cluster is healthy afterward',
   { timeout: 120_000 },
   async () => {
     const [entry] = nodes as [ServerNode];

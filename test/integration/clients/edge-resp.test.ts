@@ -104,7 +104,7 @@ async function untilClients(client: RespClient, count: number): Promise<void> {
 
 describe('a live RESP port', () => {
   it.each(['end', 'destroy', 'resetAndDestroy'] as const)(
-    'E204 a blocked client whose socket gets %s consumes no element, even with more commands queued',
+    'a blocked client whose socket gets %s consumes no element, even with more commands queued',
     async (close) => {
       const other = await connectPolite();
       const untilBlocked = (count: number): Promise<unknown> =>
@@ -125,7 +125,7 @@ describe('a live RESP port', () => {
     },
   );
 
-  it('E204 a client that closes only its sending side gets its element', async () => {
+  it('a client that closes only its sending side gets its element', async () => {
     await (await connectPolite()).call('RPUSH', 'half', 'job');
     const client = await RawClient.open(node.ports.resp);
     let text = '';
@@ -140,7 +140,7 @@ describe('a live RESP port', () => {
   });
 
   it.each(['destroy', 'resetAndDestroy'] as const)(
-    'E204 a blocked client whose socket gets %s after unread input consumes no element',
+    'a blocked client whose socket gets %s after unread input consumes no element',
     async (close) => {
       const other = await connectPolite();
       const client = await RawClient.open(node.ports.resp);
@@ -155,7 +155,7 @@ describe('a live RESP port', () => {
     },
   );
 
-  it('E96 ten clients that ask for 500 values of 1 MB each and read nothing are closed; memory is bounded', async () => {
+  it('ten clients that ask for 500 values of 1 MB each and read nothing are closed; memory is bounded', async () => {
     const other = await connectPolite();
     const value = 'v'.repeat(MIB);
     expect(await other.call('SET', 'large', value)).toBe('OK');
@@ -195,7 +195,7 @@ describe('a live RESP port', () => {
     }
   });
 
-  it('E97 a connection over the limit gets an error and is closed, and closed connections free up capacity', async () => {
+  it('a connection over the limit gets an error and is closed, and closed connections free up capacity', async () => {
     const early = await connectPolite();
     await untilClients(early, 1);
     const idle: Promise<RawClient>[] = [];
@@ -222,7 +222,7 @@ describe('a live RESP port', () => {
     expect(client.text.slice(-9)).toBe('\r\n:5000\r\n');
   });
 
-  it('E97 partial commands and half-closed or silent connections block no other client, and only count toward the limit', async () => {
+  it('partial commands and half-closed or silent connections block no other client, and only count toward the limit', async () => {
     const other = await connectPolite();
     await untilClients(other, 1);
     const slow = await Promise.all(Array.from({ length: 90 }, () => RawClient.open(node.ports.resp)));
@@ -244,7 +244,7 @@ describe('a live RESP port', () => {
     expect(patient.text).toBe('$-1\r\n');
   });
 
-  it('E97 a node still serves after a storm of 2,000 connections', async () => {
+  it('a node still serves after a storm of 2,000 connections', async () => {
     const other = await connectPolite();
     const storm = Array.from({ length: 2000 }, () => {
       const socket = net.connect(node.ports.resp, '127.0.0.1', () => socket.write('*1\r\n$4\r\nPING\r\n'));
@@ -267,7 +267,7 @@ describe('a live RESP port', () => {
     await expectServes(other);
   });
 
-  it('E94 absurd lengths on a hundred connections get Redis’ errors, and take no memory', async () => {
+  it('absurd lengths on a hundred connections get Redis’ errors, and take no memory', async () => {
     const other = await connectPolite();
     const beforeBytes = residentBytes(node);
     const samples: readonly (readonly [string, string])[] = [

@@ -116,7 +116,7 @@ async function untilGone(connection: RawHttp2): Promise<void> {
 }
 
 describe('the gRPC port', () => {
-  it('E98 a message over the limit is rejected by its announced size, or by its size after decompression', async () => {
+  it('a message over the limit is rejected by its announced size, or by its size after decompression', async () => {
     const beforeBytes = residentBytes(node);
     const announced = await call(STATUS_PATH, [prefix(17 * MIB), Buffer.alloc(1000)]);
     expect(announced.status).toBe(RESOURCE_EXHAUSTED);
@@ -132,7 +132,7 @@ describe('the gRPC port', () => {
     await expectServes();
   });
 
-  it('E98 a message in frames of one byte each costs bounded memory', async () => {
+  it('a message in frames of one byte each costs bounded memory', async () => {
     const beforeBytes = residentBytes(node);
     const connection = await raw();
     const one = http2Frame(FrameType.data, 0, 1, Uint8Array.of(0));
@@ -147,7 +147,7 @@ describe('the gRPC port', () => {
     expect(peakResidentBytes(node) - beforeBytes).toBeLessThan(GROWTH_BYTES_MAX);
   });
 
-  it('E98 a hundred thousand immediately reset calls affect only their own connection', async () => {
+  it('a hundred thousand immediately reset calls affect only their own connection', async () => {
     const beforeBytes = residentBytes(node);
     const connection = await raw();
     const block = headerBlock(grpcHeaders(STATUS_PATH));
@@ -168,7 +168,7 @@ describe('the gRPC port', () => {
     expect(peakResidentBytes(node) - beforeBytes).toBeLessThan(GROWTH_BYTES_MAX);
   });
 
-  it('E98 endless headers affect only their own connection', async () => {
+  it('endless headers affect only their own connection', async () => {
     const beforeBytes = residentBytes(node);
     const connection = await raw();
     await connection.send(http2Frame(FrameType.headers, 0, 1, headerBlock(grpcHeaders(STATUS_PATH))));
@@ -183,7 +183,7 @@ describe('the gRPC port', () => {
     expect(peakResidentBytes(node) - beforeBytes).toBeLessThan(GROWTH_BYTES_MAX);
   });
 
-  it('E98 invalid HTTP/2 affects only its own connection', async () => {
+  it('invalid HTTP/2 affects only its own connection', async () => {
     const prng = new Prng(98);
     const garbage = [
       Buffer.from('GET / HTTP/1.1\r\nhost: x\r\n\r\n'),
@@ -208,7 +208,7 @@ function untilClosed(port: number, bytes: Uint8Array): Promise<void> {
 }
 
 describe('the peer port', () => {
-  it('E100 garbage, an oversized length and silence each close the connection, and the node keeps serving', async () => {
+  it('garbage, an oversized length and silence each close the connection, and the node keeps serving', async () => {
     const beforeBytes = residentBytes(node);
     const beforeRejected = await figureOf(node, 'quorate_peer_authentication_failures_total');
     const prng = new Prng(100);

@@ -246,7 +246,7 @@ describe('gRPC on a cluster of three', () => {
     await settled();
   });
 
-  it('E99 cleans up canceled and expired calls, whose writes may still commit', async () => {
+  it('cleans up canceled and expired calls, whose writes may still commit', async () => {
     const outcomes: Promise<{ code: string }>[] = [];
     for (let i = 0; i < 200; i++) {
       const request = { key: key(`e99:${i}`), value: key('v') };
@@ -304,7 +304,7 @@ describe('gRPC on a cluster of three', () => {
     });
   });
 
-  it('E98 rejects a message over the limit with RESOURCE_EXHAUSTED, and keeps serving', async () => {
+  it('rejects a message over the limit with RESOURCE_EXHAUSTED, and keeps serving', async () => {
     const { code } = await client().call('Set', { key: key('k'), value: Buffer.alloc(17 * MIB) });
     expect(code).toBe('RESOURCE_EXHAUSTED');
     expect(await ok('Get', { key: key('text') })).toMatchObject({ found: true });

@@ -46,7 +46,7 @@ function connectIdle(port: number): IdleClient {
 }
 
 it(
-  'E149 clients beyond the open file limit are rejected with the Redis error, and writes continue',
+  'clients beyond the open file limit are rejected with the Redis error, and writes continue',
   { timeout: 120_000 },
   async () => {
     const writer = await RespClient.connect(node.resp);
@@ -70,7 +70,7 @@ it(
 );
 
 it(
-  'E150 health pages are answered however many silent HTTP connections there are',
+  'health pages are answered however many silent HTTP connections there are',
   { timeout: 60_000 },
   async () => {
     const clients = Array.from({ length: OPEN_FILES_MAX }, () => connectIdle(node.ports.http));

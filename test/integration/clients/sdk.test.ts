@@ -180,7 +180,7 @@ describe('every method', () => {
 });
 
 describe('large calls', () => {
-  it('E162 reads far more in one call than the output limit of a connection', async () => {
+  it('reads far more in one call than the output limit of a connection', async () => {
     const value = new Uint8Array(100_000).fill(7);
     // Each value is read ten times, because writing costs much more than reading.
     const keys = Array.from({ length: 1000 }, (_, i) => `large:${i % 100}`);
@@ -193,7 +193,7 @@ describe('large calls', () => {
     await cache.deleteMany(distinct);
   }, 120_000);
 
-  it('E163 writes more items in one call than the limit on pending operations', async () => {
+  it('writes more items in one call than the limit on pending operations', async () => {
     // In CI, unit/client/batches exceeds the default limit. Both counts also exceed a batch's window of 16,384 items.
     const [count, limits] = IS_LONG ? [150_000, {}] : [20_000, { pendingCountMax: 17_000 }];
     const items = Array.from({ length: count }, (_, i) => [`bulk:${i}`, 'v'] as const);

@@ -66,7 +66,7 @@ async function count(counter: Counter, isOver: () => boolean): Promise<void> {
 }
 
 it(
-  'E69 increments count once each while the nodes that lead are killed and come back',
+  'increments count once each while the nodes that lead are killed and come back',
   { timeout: 240_000 },
   async () => {
     const counters = Array.from({ length: COUNTERS }, (_, i): Counter => {

@@ -15,7 +15,7 @@ import { connect } from '../../../src/roots/sdk.js';
 const LINK = { delayMs: 5, bytesPerSecond: 1_000_000 };
 const VALUE_BYTES = 3_000_000;
 
-it('E287 the SDK sends a large write once, although its upload takes longer than a node may stay silent', async () => {
+it('the SDK sends a large write once, although its upload takes longer than a node may stay silent', async () => {
   const sandbox = new Sandbox();
   onTestFinished(() => sandbox.close());
   // Nothing listens on the advertised address, so the client has to use its endpoint.

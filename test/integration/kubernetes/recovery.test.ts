@@ -13,7 +13,7 @@ import type { Job } from '../../support/kubernetes/resources.js';
 const VALUES = { settings: { 'memory.max': '256mb', 'internal.ballastBytes': 0 } };
 
 it(
-  'E279 E280 the meta group is recovered in a held pod, and no second cluster is created when all volumes are lost',
+  'the meta group is recovered in a held pod, and no second cluster is created when all volumes are lost',
   { timeout: 600_000 },
   async (context) => {
     if (process.platform !== 'linux') context.skip('only Linux has loopback addresses for all pods');

@@ -16,7 +16,7 @@ beforeEach(() => {
 });
 afterEach(() => sandbox.close());
 
-test('E153 E154 nodes find each other by one that stayed, and then after all addresses were exchanged', async () => {
+test('nodes find each other by one that stayed, and then after all addresses were exchanged', async () => {
   const nodes = await createNodes(sandbox, 3);
   await startCluster(sandbox, nodes, 4);
   const [fresh1, fresh2, unused] = await nodePorts(3);

@@ -124,7 +124,7 @@ async function writableAgainMs(node: ServerNode): Promise<number> {
 }
 
 describe('three processes', () => {
-  it('E118 become one cluster although two inits run at once', async () => {
+  it('become one cluster although two inits run at once', async () => {
     await until(
       async () => (await Promise.all(nodes.map((node) => statusOf(node.grpc)))).every(Boolean),
       'all answer',
@@ -174,7 +174,7 @@ describe('three processes', () => {
     }
   });
 
-  it("E344 run an administrator's commands while the coordinator's successor is being elected", async () => {
+  it("run an administrator's commands while the coordinator's successor is being elected", async () => {
     const quorate = (node: ServerNode, line: string): Promise<Finished> =>
       runInProcess(...line.split(' '), '--endpoint', node.grpc, '--timeout', '60s', '--json');
     let coordinator: number | undefined;
@@ -196,7 +196,7 @@ describe('three processes', () => {
     await allReady();
   });
 
-  it('E60 have everything acknowledged after all were killed at once', async () => {
+  it('have everything acknowledged after all were killed at once', async () => {
     const writers = nodes.map((node) => new Writer(node, `all:${node.number}`));
     await until(() => writers.every((writer) => writer.acknowledged.size > 300), 'there is load');
     await Promise.all(nodes.map((node) => node.kill()));
@@ -214,7 +214,7 @@ describe('three processes', () => {
     await expectAll(nodes[1] as ServerNode, new Map([['by:1', '1']]));
   });
 
-  it('E94 close a connection that sends garbage with an error, and no other', async () => {
+  it('close a connection that sends garbage with an error, and no other', async () => {
     const node = nodes[0] as ServerNode;
     const other = await RespClient.connect(node.resp);
     const bad = await RespClient.connect(node.resp);

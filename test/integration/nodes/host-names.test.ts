@@ -9,9 +9,7 @@ const NAMES = ['n0.test', 'n1.test', 'n2.test'];
 const sandbox = new Sandbox();
 afterAll(() => sandbox.close());
 
-it('E249 init, --join and peers follow host names that resolve late or to a new IP address', async ({
-  skip,
-}) => {
+it('init, --join and peers follow host names that resolve late or to a new IP address', async ({ skip }) => {
   skip(process.platform !== 'linux', 'only Linux has loopback addresses other than 127.0.0.1');
   const ports = await nodePorts(NAMES.length);
   const endpoints = ports.map(({ grpc }, i) => `${NAMES[i]}:${grpc}`);
@@ -69,7 +67,7 @@ it('E249 init, --join and peers follow host names that resolve late or to a new 
   expect((await cli('get greeting').ended).out).toContain('hello');
 }, 240_000);
 
-it('E422 a node restarts and serves writes while DNS answers for no name', async () => {
+it('a node restarts and serves writes while DNS answers for no name', async () => {
   const ports = await nodePorts(NAMES.length);
   const dns = await DnsServer.start();
   onTestFinished(() => dns.close());

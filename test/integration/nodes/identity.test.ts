@@ -63,7 +63,7 @@ const ELSEWHERE = [
   '127.0.0.1:0',
 ];
 
-it('E121 a second copy of a running node exits with 78 at every start, and the node keeps running', async () => {
+it('a second copy of a running node exits with 78 at every start, and the node keeps running', async () => {
   await third.kill('SIGTERM');
   const second = copyAs('second');
   copyAs('old');
@@ -76,7 +76,7 @@ it('E121 a second copy of a running node exits with 78 at every start, and the n
   expect(await isReady(third)).toBe(true);
 });
 
-it('E121 a copy taken while the node was running exits with 78 at every start, and the node keeps running', async () => {
+it('a copy taken while the node was running exits with 78 at every start, and the node keeps running', async () => {
   const live = copyAs('live');
   const startOfThird = third.running;
   for (let start = 1; start <= 2; start++) {
@@ -88,7 +88,7 @@ it('E121 a copy taken while the node was running exits with 78 at every start, a
   expect([third.running === startOfThird, startOfThird?.isEnded]).toEqual([true, false]);
 });
 
-it('E121 a node restored from an old backup exits with 78, even after all nodes have restarted', async () => {
+it('a node restored from an old backup exits with 78, even after all nodes have restarted', async () => {
   await third.kill('SIGTERM');
   await restart(third);
   for (const node of nodes) await node.kill();

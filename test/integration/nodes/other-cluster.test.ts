@@ -1,4 +1,4 @@
-/** E48, E66: a data directory from another cluster is rejected with a specific error, and two clusters never merge. */
+/** A data directory from another cluster is rejected with a specific error, and two clusters never merge. */
 import { afterEach, beforeEach, expect, it } from 'vitest';
 
 import {
@@ -19,7 +19,7 @@ beforeEach(() => {
 });
 afterEach(() => sandbox.close());
 
-it('E48 a node that tries to join a different cluster is rejected, and reports both cluster ids', async () => {
+it('a node that tries to join a different cluster is rejected, and reports both cluster ids', async () => {
   const [a, b] = (await createNodes(sandbox, 2, ['--shards', '1', '--single'])) as [ServerNode, ServerNode];
   // Each node creates its own cluster.
   const flagsOf = (node: ServerNode): string[] =>

@@ -16,7 +16,7 @@ beforeAll(async () => {
 });
 afterAll(() => sandbox.close());
 
-it('E171 a server whose data directory is removed exits with 74 and reports why', async () => {
+it('a server whose data directory is removed exits with 74 and reports why', async () => {
   const { running, directory } = node;
   if (running === null) throw new Error('it does not run');
   // Otherwise, the node may create a file in the meantime, and the directory can't be removed.

@@ -56,7 +56,7 @@ async function damageJournal(node: ServerNode, client: RespClient): Promise<void
   writeFileSync(file, journal);
 }
 
-it('E42 E62 E103 suspect replicas from a corrupt log are replaced, and nothing is lost', async () => {
+it('suspect replicas from a corrupt log are replaced, and nothing is lost', async () => {
   // With this little memory, a segment of the journal has 512 KiB.
   const nodes = await createNodes(sandbox, 3, ['--memory-max', '128mb']);
   await startCluster(sandbox, nodes, SHARDS);

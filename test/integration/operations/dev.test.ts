@@ -52,7 +52,7 @@ function devJson(directory = 'dev'): DevJson {
 }
 
 describe('quorate dev', () => {
-  it('E153 becomes ready, serves through every node, shuts down gracefully, and restarts, even with all ports changed', async () => {
+  it('becomes ready, serves through every node, shuts down gracefully, and restarts, even with all ports changed', async () => {
     const words = ['dev', '--data', 'dev', '--shards', '16'];
     const first = sandbox.start([...words, ...bases]);
     await first.untilPrinted('quorate: ready, 3 nodes, 16 shards\n');
@@ -91,7 +91,7 @@ describe('quorate dev', () => {
     }
   });
 
-  it('E159 reports a dead node and keeps the others running, and its children exit when it is killed', async () => {
+  it('reports a dead node and keeps the others running, and its children exit when it is killed', async () => {
     const dev = sandbox.start(['dev', '--shards', '4', ...bases]);
     await dev.untilPrinted('quorate: ready, 3 nodes, 4 shards\n');
     const { nodes } = devJson('data/dev');
@@ -113,7 +113,7 @@ describe('quorate dev', () => {
     await until(() => !nodes.some((node) => isAlive(node.pid)), 'the children end too');
   });
 
-  it('E274 keeps a second run out even without dev.json, and starts right after it was killed', async (context) => {
+  it('keeps a second run out even without dev.json, and starts right after it was killed', async (context) => {
     skipWithout('/proc', context);
     const words = ['dev', '--data', 'dev', '--nodes', '1', '--shards', '1'];
     const first = sandbox.start([...words, ...bases]);
@@ -161,7 +161,7 @@ describe('quorate dev', () => {
 });
 
 describe('a server', () => {
-  it('E67 refuses to start if a port or directory is in use, and reports which one', async () => {
+  it('refuses to start if a port or directory is in use, and reports which one', async () => {
     const [one, two] = await nodePorts(2);
     const grpc = `127.0.0.1:${one?.grpc}`;
     const flags = [

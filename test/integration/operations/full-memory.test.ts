@@ -20,7 +20,7 @@ beforeAll(async () => {
 });
 afterAll(() => sandbox.close());
 
-it('E128 a lock, an idempotency key and a configuration value survive when other rows fill the memory', async () => {
+it('a lock, an idempotency key and a configuration value survive when other rows fill the memory', async () => {
   await until(
     async () => (await figureOf(node, 'quorate_cache_budget_bytes')) > MEMORY_BYTES_MAX / 2,
     'the shards have their shares of memory',

@@ -119,7 +119,7 @@ describe('get, set and del', () => {
     expect((await inShell('"$@" > /dev/full', 'get bytes')).code).toBe(1);
   });
 
-  it('E300 the program waits for a full pipe before it exits, unless the reader leaves', async () => {
+  it('the program waits for a full pipe before it exits, unless the reader leaves', async () => {
     const toFullPipe = '(head -c 65536 /dev/zero; "$@") | ';
     const slowReader = 'sleep 2'; // how long the pipe stays full
     const [read, left] = await Promise.all([

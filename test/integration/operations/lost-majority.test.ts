@@ -28,7 +28,7 @@ interface Replicas {
 }
 
 it(
-  'E124 a cluster recovers from one surviving node with all of its data, and new nodes restore redundancy',
+  'a cluster recovers from one surviving node with all of its data, and new nodes restore redundancy',
   { timeout: RUN_MS_MAX },
   async () => {
     const nodes = await createNodes(sandbox, 5);

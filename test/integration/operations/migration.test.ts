@@ -450,7 +450,7 @@ describe.skipIf(!hasOldRedis())('a running Redis', () => {
     expect(await keysOfCluster(bulk)).toEqual({ '0 a': '1', '0 b': '2' });
   });
 
-  it('I3 E264 has the progress of its consumers copied by the time that is reported, without notifications', async () => {
+  it('I3 has the progress of its consumers copied by the time that is reported, without notifications', async () => {
     const { url, redis } = await startRedis('--notify-keyspace-events', 'EA');
     // The stream has several pieces, so it is read less often than other keys.
     await redis.eval("for i = 1, 5000 do redis.call('XADD', 'jobs', i, 'f', 'v') end", 0);
@@ -474,7 +474,7 @@ describe.skipIf(!hasOldRedis())('a running Redis', () => {
     expect((await follower.ended).code).toBe(0);
   });
 
-  it('E265 with --merge has only its changed streams copied again, a flush is reported, and a function library is copied', async () => {
+  it('with --merge has only its changed streams copied again, a flush is reported, and a function library is copied', async () => {
     const { url, redis } = await startRedis('--notify-keyspace-events', 'EA');
     for (const key of ['idle', 'busy']) {
       await redis.xadd(key, 1, 'f', 'v');
@@ -856,7 +856,7 @@ describe.skipIf(!hasOldRedis())('a running Redis', () => {
 });
 
 // This test is last, because it changes the shared cluster's shards.
-it.skipIf(!hasOldRedis())('E339 an import adds shards for the size that Redis reports', async () => {
+it.skipIf(!hasOldRedis())('an import adds shards for the size that Redis reports', async () => {
   const { url, redis } = await startRedis();
   await redis.eval("for i = 1, 400 do redis.call('SET', i, string.rep('v', 10000)) end", 0);
   await run('config set shards.splitBytes 1mb --yes');

@@ -15,7 +15,7 @@ let sandbox: Sandbox;
 beforeEach(() => void (sandbox = new Sandbox().withFastElections()));
 afterEach(() => sandbox.close());
 
-it('E408 hides a killed node from ioredis, over a Unix socket and TLS', async (context) => {
+it('hides a killed node from ioredis, over a Unix socket and TLS', async (context) => {
   skipWithout('file modes and owners', context);
   await runInProcess('cert', 'ca', '--dir', sandbox.path('tls'));
   await runInProcess('cert', 'node', '127.0.0.1', '--dir', sandbox.path('tls'));

@@ -40,7 +40,7 @@ beforeEach(() => {
 afterEach(() => sandbox.close());
 
 it(
-  'E164 with two of three nodes killed, /readyz, gRPC health, metrics and status report the outage within seconds',
+  'with two of three nodes killed, /readyz, gRPC health, metrics and status report the outage within seconds',
   { timeout: RUN_MS_MAX },
   async () => {
     const nodes = (await createNodes(sandbox, 3)) as [ServerNode, ServerNode, ServerNode];

@@ -94,7 +94,7 @@ describe('shard verify', () => {
     ]);
   });
 
-  it('E143 reports unreachable replicas, and exits with 5 when no difference was found', async () => {
+  it('reports unreachable replicas, and exits with 5 when no difference was found', async () => {
     await (nodes[2] as ServerNode).kill();
     const { code, reply } = await verify(nodes[0] as ServerNode, '1', '--timeout', '20s');
     expect([code, reply.equal]).toEqual([5, false]);
@@ -112,7 +112,7 @@ const canFake = fakeTime !== undefined;
 describe.skipIf(!canFake)(
   `a process whose clock is an hour ahead${canFake ? '' : ': no faketime here'}`,
   () => {
-    it('E106 E88 leads no shard, keys live as long as they should, and replicas stay equal', async () => {
+    it('leads no shard, keys live as long as they should, and replicas stay equal', async () => {
       const [honest, , ahead] = nodes as [ServerNode, ServerNode, ServerNode];
       await ahead.kill('SIGTERM');
       ahead.start(['env', `LD_PRELOAD=${fakeTime}`, 'FAKETIME_DONT_FAKE_MONOTONIC=1', 'FAKETIME=+1h']);

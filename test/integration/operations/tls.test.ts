@@ -106,7 +106,7 @@ async function restartEach(
   }
 }
 
-it('E177 real clients use every port with TLS, and clients without TLS get an error', async (context) => {
+it('real clients use every port with TLS, and clients without TLS get an error', async (context) => {
   await makeCertificates('certs');
   const [node] = await createNodes(sandbox, 1, [
     '--single',
@@ -187,7 +187,7 @@ it('E177 real clients use every port with TLS, and clients without TLS get an er
     context.skip('all clients passed except redis-cli, which is not installed (apt-get install redis-tools)');
 });
 
-it('E179 a cluster changes to TLS node by node, and to another CA, and no client notices', async () => {
+it('a cluster changes to TLS node by node, and to another CA, and no client notices', async () => {
   const nodes = await createNodes(sandbox, 3, ['--tls-http', 'off']);
   await startCluster(sandbox, nodes, SHARDS);
   await makeCertificates('certs');

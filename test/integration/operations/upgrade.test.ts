@@ -106,7 +106,7 @@ async function rejectedStart(words: readonly string[]): Promise<string> {
 }
 
 it(
-  'E125 a rolling upgrade of three nodes under writes loses nothing, and the older build is rejected once it is finished',
+  'a rolling upgrade of three nodes under writes loses nothing, and the older build is rejected once it is finished',
   { timeout: 240_000 },
   async () => {
     const [first, second] = nodes as [ServerNode, ServerNode, ServerNode];

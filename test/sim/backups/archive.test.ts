@@ -35,7 +35,7 @@ async function contentsAt(
   return contents;
 }
 
-test('E239 H9 a restore to just before FLUSHALL has all keys, pending entries and expiries, and the settings of that time', async () => {
+test('H9 a restore to just before FLUSHALL has all keys, pending entries and expiries, and the settings of that time', async () => {
   const world = new BackupWorld(3, 1);
   const look = (at: BackupWorld): string[] =>
     asked(at, 'DBSIZE, GET key:7, LRANGE list 0 -1, XPENDING stream g, PEXPIRETIME list');
@@ -137,7 +137,7 @@ test('H9 after shard recover the archive follows the new history, and earlier cu
   expect(await contentsAt(world, cuts, keys)).toEqual(expected);
 });
 
-test('E240 H11 a full target blocks no write, is reported, and leaves a gap in which no point can be restored', async () => {
+test('H11 a full target blocks no write, is reported, and leaves a gap in which no point can be restored', async () => {
   const world = new BackupWorld(2, 7, undefined, { ...ONE_NODE, checkpointEntries: 16 });
   const keys = world.fill('key:', 40);
   let failures = 0;
@@ -209,7 +209,7 @@ test('H11 a node that is short of disk space keeps no log for the archive, which
   expect(await contentsAt(world, cuts.slice(1), keys)).toEqual([world.contents(keys)]);
 });
 
-test('E240 a corrupt or missing archive file is rejected before any write, and the error names the last intact cut', async () => {
+test('a corrupt or missing archive file is rejected before any write, and the error names the last intact cut', async () => {
   const world = new BackupWorld(2, 9, undefined, ONE_NODE);
   const write = (): unknown => world.fill('key:', 10);
   const { cuts } = await world.archive('', [write, write, write]);
@@ -235,7 +235,7 @@ test('E240 a corrupt or missing archive file is rejected before any write, and t
   expect(await world.json(restore)).toMatchObject({ keys: 10 });
 });
 
-test('E241 H8 with --keep and a key, every listed cut can be restored, and new backups leave no gap', async () => {
+test('H8 with --keep and a key, every listed cut can be restored, and new backups leave no gap', async () => {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-keys-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   writeFileSync(path.join(directory, 'key'), 'k'.repeat(32));
@@ -324,7 +324,7 @@ test('H10 after a second restore of the same archive, versions are above those o
   expect(await restored(1)).toBeGreaterThan(first + 1e9);
 });
 
-test('E259 two restores of the same backup use different versions, although neither cluster is backed up', async () => {
+test('two restores of the same backup use different versions, although neither cluster is backed up', async () => {
   const old = new BackupWorld(1, 16, undefined, ONE_NODE);
   old.fill('key:', 5);
   await old.json('backup create backups');

@@ -47,7 +47,7 @@ test('all data types are restored from checkpoints and logs into a cluster with 
   expect(contentsOf(copy)).toEqual(contentsOf(source));
 });
 
-test('E200 a restore that is killed in the middle of a large list exposes no partial list, and the next run adds no duplicates', async () => {
+test('a restore that is killed in the middle of a large list exposes no partial list, and the next run adds no duplicates', async () => {
   const world = new BackupWorld(2, 3, undefined, { nodes: 1 });
   world.ask(['RPUSH', 'old:list', ...LARGE]);
   await world.json('backup create backups');
@@ -68,7 +68,7 @@ test('E200 a restore that is killed in the middle of a large list exposes no par
   expect([world.number('LLEN', 'new:list'), world.number('DBSIZE')]).toEqual([LARGE.length - 1, 2]);
 });
 
-test('E200 each element is restored once, even if a piece arrives twice or a leader dies', async () => {
+test('each element is restored once, even if a piece arrives twice or a leader dies', async () => {
   const world = new BackupWorld(1, 4);
   world.ask(['RPUSH', 'old:list', ...LARGE]);
   await world.json('backup create backups');

@@ -79,7 +79,7 @@ async function numbersIn({ store }: BackupWorld, backup: string): Promise<Record
 const backUp = async (world: BackupWorld): Promise<{ id: string; pauseMs: number }> =>
   world.json('backup create backups');
 
-test('E236 H1 a cut that includes a write also includes earlier acknowledged writes, even if a clock is behind', async () => {
+test('H1 a cut that includes a write also includes earlier acknowledged writes, even if a clock is behind', async () => {
   const world = new BackupWorld(2, 1);
   world.run(5_000);
   // `{b}` is in shard 1, and `{a}` in shard 2.
@@ -130,7 +130,7 @@ test('an export by a user who may not take backups names --scan, and writes noth
   expect([out, err]).toEqual(['', expect.stringMatching(/permissions of a backup.*\n.*add --scan/)]);
 });
 
-test('E237 H13 if the node taking a cut dies between rounds, reads continue and writes resume within 200 ms', () => {
+test('H13 if the node taking a cut dies between rounds, reads continue and writes resume within 200 ms', () => {
   const world = new BackupWorld(3, 2);
   world.run(5_000);
   const taker = world.leaderOf(0);
@@ -156,7 +156,7 @@ test('E237 H13 if the node taking a cut dies between rounds, reads continue and 
   expect(writes()).toBeGreaterThan(before[0]);
 });
 
-test('E237 a stale leader does not provide a cut', () => {
+test('a stale leader does not provide a cut', () => {
   const world = new BackupWorld(3, 3);
   world.run(5_000);
   const shard = must(
@@ -183,7 +183,7 @@ test('E237 a stale leader does not provide a cut', () => {
   expect(ask('resume')).toBe('NOT_LEADER');
 });
 
-test('E238 a cut during a split, a merge or a placement either has each key once or is rejected', () => {
+test('a cut during a split, a merge or a placement either has each key once or is rejected', () => {
   const world = new BackupWorld(2, 4);
   world.fill('key:', 300);
   const clusterId = world.look()?.clusterId ?? '';
@@ -206,7 +206,7 @@ test('E238 a cut during a split, a merge or a placement either has each key once
   expect(outcomes).toEqual(new Set([300, 'rejected']));
 });
 
-test('E238 a backup during cross-shard transactions has either all or none of each transaction', async () => {
+test('a backup during cross-shard transactions has either all or none of each transaction', async () => {
   const world = new BackupWorld(2, 5);
   world.run(5_000);
   for (const [i, via] of world.three.entries())
@@ -225,7 +225,7 @@ test('E238 a backup during cross-shard transactions has either all or none of ea
   expect(finished).toBeGreaterThan(0);
 });
 
-test('E238 a backup has all of a committed transaction whose primary shard was merged before the participant finished', async () => {
+test('a backup has all of a committed transaction whose primary shard was merged before the participant finished', async () => {
   const resolving = vi.spyOn(TransactionResolver.prototype, 'poll').mockReturnValue();
   onTestFinished(() => resolving.mockRestore());
   const world = new BackupWorld(3, 8);

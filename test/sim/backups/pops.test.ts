@@ -35,7 +35,7 @@ async function expectAllElements({ store }: BackupWorld, flags = ''): Promise<vo
   expect(ask('ZRANGE', 'q:sorted', '0', '-1', 'WITHSCORES')).toBe('[x 1 y 2]');
 }
 
-test('E261 a backup and an archive cut restore the elements of unacknowledged pops, in order', async () => {
+test('a backup and an archive cut restore the elements of unacknowledged pops, in order', async () => {
   const { world } = withUnacknowledgedPops();
   const { id } = await world.json<{ id: string }>('backup create backups');
   const { cuts } = await world.archive('', [() => undefined]);
@@ -44,7 +44,7 @@ test('E261 a backup and an archive cut restore the elements of unacknowledged po
 });
 
 test.each(['merged', 'split'])(
-  'E262 a cut waits until the unacknowledged pops of a %s shard have reached their keys',
+  'a cut waits until the unacknowledged pops of a %s shard have reached their keys',
   async (kind) => {
     const { world, client } = withUnacknowledgedPops();
     if (kind === 'merged') world.finish(world.beginSlotMigration(merging(TARGET, SOURCE)));
@@ -58,7 +58,7 @@ test.each(['merged', 'split'])(
   },
 );
 
-test("E296 a merged shard that has lost its majority doesn't block backups", async () => {
+test("a merged shard that has lost its majority doesn't block backups", async () => {
   const world = new BackupWorld(2, 1);
   world.ask(['RPUSH', 'q', 'a', 'b', 'c', 'd'], ['ZADD', 'q:sorted', '1', 'x', '2', 'y']);
   world.merge(TARGET, SOURCE);
@@ -71,7 +71,7 @@ test("E296 a merged shard that has lost its majority doesn't block backups", asy
   await expectAllElements(world);
 });
 
-test('E296 a cut waits for a merged shard with unacknowledged pops whose leader has just failed', async () => {
+test('a cut waits for a merged shard with unacknowledged pops whose leader has just failed', async () => {
   const { world, client } = withUnacknowledgedPops();
   world.merge(TARGET, SOURCE);
   world.cluster.crash(world.leaderOf(SOURCE), 'power');

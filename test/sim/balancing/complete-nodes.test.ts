@@ -140,7 +140,7 @@ test('one shard spreads to added nodes because of its size, and merges back once
 });
 
 test.each(['the coordinator is down', 'a follower is down', 'a replica is moving'])(
-  'E343 a shard is split while %s, but only if it is too large',
+  'a shard is split while %s, but only if it is too large',
   (trouble) => {
     const world = new BalancedWorld(1, 7, { nodes: 4 });
     const keys = world.fill('a', 100, 12_000);
@@ -177,7 +177,7 @@ test.each(['the coordinator is down', 'a follower is down', 'a replica is moving
   },
 );
 
-test('E361 three nodes split a shard while one is down, which gets its replica when it returns', () => {
+test('three nodes split a shard while one is down, which gets its replica when it returns', () => {
   const world = new BalancedWorld(1, 7);
   world.set('memory.max', '16mb');
   world.run(7000);
@@ -207,7 +207,7 @@ test('a hot shard splits at the median of its load, and its halves get different
 
 const SPLIT = { action: 'split', group: 1, at: 0, parts: 0, nodes: [], force: false } as const;
 
-test('E229 without automatic placement, a new link aborts the split at the seal, and lasts until a forced split', () => {
+test('without automatic placement, a new link aborts the split at the seal, and lasts until a forced split', () => {
   const world = new BalancedWorld(1, 5);
   world.set('shards.autoPlace', 'off');
   world.set('shards.copyBytesPerSecondMax', '64kb');

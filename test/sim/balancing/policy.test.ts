@@ -185,7 +185,7 @@ test('measurement errors do not split the shard of a node that is just below the
   expect(model.run(300)).toEqual([]);
 });
 
-test('E229 a hot, large shard with keys that cannot be placed is split only when it is too large', () => {
+test('a hot, large shard with keys that cannot be placed is split only when it is too large', () => {
   const model = new LoadModel({ nodes: 6, shards: 1, settings: AUTO });
   model.setLoad(() => 10);
   model.setBytes(() => 0.1 * MIB);

@@ -1,6 +1,5 @@
 /**
- * A simulated client that repeatedly iterates over the keyspace with SCAN while leaders change and the table grows
- * (E122).
+ * A simulated client that repeatedly iterates over the keyspace with SCAN while leaders change and the table grows.
  *
  * It has its own keys, which are never deleted. An iteration must return every key whose SET was acknowledged before it
  * began, regardless of faults. A failed page is retried with the same cursor, through any node. Between pages, the

@@ -130,7 +130,7 @@ test('an interrupted import of one database does not let the next import empty t
   });
 });
 
-test('E200 a large collection that is invalid, expired or truncated is never visible and leaves nothing behind', () => {
+test('a large collection that is invalid, expired or truncated is never visible and leaves nothing behind', () => {
   const world = new FollowingWorld(3);
   const elements = Array.from({ length: 9000 }, (_, i) => String(i));
   const lineOf = (fields: object): Buffer =>

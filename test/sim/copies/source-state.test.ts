@@ -28,7 +28,7 @@ function follow(world: FollowingWorld, name: string): SimulatedCommand {
 const isComplete = ({ notes }: SimulatedCommand): boolean =>
   notes.some((note) => note.startsWith('the copy is complete'));
 
-test('E263 a standby keeps popped elements until the source has delivered them, and copies other keys meanwhile', () => {
+test('a standby keeps popped elements until the source has delivered them, and copies other keys meanwhile', () => {
   const world = new FollowingWorld(1);
   return world.play(async (source, target) => {
     await fillQueue(world.source, source);
@@ -46,7 +46,7 @@ test('E263 a standby keeps popped elements until the source has delivered them, 
   });
 });
 
-test('E263 a standby’s first copy waits for the pops that have emptied a queue', () => {
+test('a standby’s first copy waits for the pops that have emptied a queue', () => {
   const world = new FollowingWorld(2);
   return world.play(async (source) => {
     await fillQueue(world.source, source);
@@ -61,7 +61,7 @@ test('E263 a standby’s first copy waits for the pops that have emptied a queue
   });
 });
 
-test('E263 an export by scan waits for the pops that are unacknowledged when it starts', () => {
+test('an export by scan waits for the pops that are unacknowledged when it starts', () => {
   const world = new FollowingWorld(3);
   return world.play(async (_source, target) => {
     await fillQueue(world.target, target);
@@ -77,7 +77,7 @@ test('E263 an export by scan waits for the pops that are unacknowledged when it 
   });
 });
 
-test('E260 a promoted standby reuses none of its source’s versions', () => {
+test('a promoted standby reuses none of its source’s versions', () => {
   const world = new FollowingWorld(4);
   return world.play(async (source, target) => {
     await source.set('first', 'value');

@@ -32,7 +32,7 @@ test.each([
   expect(splitSlotsOf(ALL_SLOTS, expected, 100)).toEqual(slots);
 });
 
-describe('E339 a restore', () => {
+describe('a restore', () => {
   let source: ReshardingWorld;
   const newCluster = (): ReshardingWorld => new ReshardingWorld(1, 2, source.store, { nodes: 1 });
   const restore = async (world: ReshardingWorld): Promise<string> => {
@@ -86,7 +86,7 @@ describe('E339 a restore', () => {
   });
 });
 
-test('E342 a restore that fills one shard after another evicts nothing while the node has room', async () => {
+test('a restore that fills one shard after another evicts nothing while the node has room', async () => {
   const source = new ReshardingWorld(4, 1, undefined, { nodes: 1 });
   source.fillMany('key:', 2800, 1000);
   await source.json('backup create backups');
@@ -99,7 +99,7 @@ test('E342 a restore that fills one shard after another evicts nothing while the
   expect([world.state.shards.length, world.number('DBSIZE')]).toEqual([4, 2800]);
 });
 
-test('E339 an import of a file splits for the keys that it will write', () => {
+test('an import of a file splits for the keys that it will write', () => {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-split-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const [file, writer] = [path.join(directory, 'keys'), new ExportWriter()];
@@ -117,7 +117,7 @@ test('E339 an import of a file splits for the keys that it will write', () => {
   });
 });
 
-test('E379 so does an import of a file that is redirected to standard input, from its current position', () => {
+test('so does an import of a file that is redirected to standard input, from its current position', () => {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-split-'));
   const [file, writer, skipped] = [path.join(directory, 'keys'), new ExportWriter(), Buffer.from('#\n')];
   const states = Array.from({ length: KEYS }, (_, i) => stateOf(`key:${i}`, 'v'.repeat(VALUE_BYTES)));
@@ -144,7 +144,7 @@ function pipedKeys(count: number): Readable {
   return Readable.from([writer.head('source', 0), writer.lines(states), writer.end()]);
 }
 
-test('E379 so does an import from a pipe', () => {
+test('so does an import from a pipe', () => {
   const world = new FollowingWorld(1, 1);
   return world.play(async () => {
     await world.run('config set shards.splitBytes 1mb --yes');
@@ -153,7 +153,7 @@ test('E379 so does an import from a pipe', () => {
   });
 });
 
-test('E385 shards split during an import, and no key is lost', () => {
+test('shards split during an import, and no key is lost', () => {
   const world = new FollowingWorld(1);
   return world.play(async (_source, target) => {
     await world.run('config set internal.loadWindowMs 3000 --yes');
@@ -177,7 +177,7 @@ test('E385 shards split during an import, and no key is lost', () => {
   });
 });
 
-test('E379 following a cluster splits for the size that a sample of its keys suggests', () => {
+test('following a cluster splits for the size that a sample of its keys suggests', () => {
   const world = new FollowingWorld(1);
   return world.play(async (source) => {
     const states = Array.from({ length: 3000 }, (_, i) => stateOf(`key:${i}`, 'v'.repeat(900), 3));
@@ -190,7 +190,7 @@ test('E379 following a cluster splits for the size that a sample of its keys sug
   });
 });
 
-test('E360 a restore plans for keys that lose their automatic placement', async () => {
+test('a restore plans for keys that lose their automatic placement', async () => {
   const source = new ReshardingWorld(1, 1, undefined, { nodes: 1 });
   // A script without keys runs in slot 0, so the split places its keys there.
   source.ask(['EVAL', "redis.call('SET', 'queue:' .. 1, 1) redis.call('SET', 'queue:' .. 2, 1)", '0']);
@@ -204,7 +204,7 @@ test('E360 a restore plans for keys that lose their automatic placement', async 
   expect(largestShardKeys(world) * VALUE_BYTES).toBeLessThan(2 ** 20);
 });
 
-test('E360 a restore of a prefix splits for the keys with that prefix', async () => {
+test('a restore of a prefix splits for the keys with that prefix', async () => {
   const source = new ReshardingWorld(1, 1, undefined, { nodes: 1 });
   source.fillMany('large:', KEYS, VALUE_BYTES);
   source.fill('small:', 10);

@@ -41,7 +41,7 @@ function copyOf(
 test.each([
   ['the leader of group 0', 0],
   ['another node', 1],
-])('E121 a copy of %s, taken while it runs, is rejected and does not disrupt the cluster', (_, which) => {
+])('a copy of %s, taken while it runs, is rejected and does not disrupt the cluster', (_, which) => {
   const world = new PlainWorld(SHARDS, 31 + which);
   const leader = world.leaderOf(0);
   const original = which === 0 ? leader : world.cluster.machines.find((machine) => machine !== leader);

@@ -14,7 +14,7 @@ const CHECKPOINT_ENTRIES = 100;
 const isOfShard = (key: Uint8Array): boolean => readU32(key, 4) === 1;
 
 test.each([1, 2])(
-  'E302 a leader with %i checkpoints sends a snapshot instead of a corrupt entry that the newest covers',
+  'a leader with %i checkpoints sends a snapshot instead of a corrupt entry that the newest covers',
   (checkpoints) => {
     const world = new PlainWorld(1, 1, { checkpointEntries: CHECKPOINT_ENTRIES });
     const { cluster } = world;

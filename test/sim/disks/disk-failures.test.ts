@@ -181,7 +181,7 @@ class DiskScene {
   }
 }
 
-test('E58 if the newest checkpoint is corrupt, the replica uses the older one and the log, and is not suspect', () => {
+test('if the newest checkpoint is corrupt, the replica uses the older one and the log, and is not suspect', () => {
   const scene = new DiskScene(58);
   const [healthy, faulty] = [scene.machine(0), scene.machine(1)];
   scene.write(150, healthy);
@@ -198,7 +198,7 @@ test('E58 if the newest checkpoint is corrupt, the replica uses the older one an
   scene.readAll(faulty);
 });
 
-test('E58 E103 if both checkpoints are corrupt, the replica reports that it is suspect and is replaced', () => {
+test('if both checkpoints are corrupt, the replica reports that it is suspect and is replaced', () => {
   const scene = new DiskScene(59);
   const [healthy, faulty] = [scene.machine(0), scene.machine(1)];
   scene.write(150, healthy);
@@ -220,7 +220,7 @@ test('E58 E103 if both checkpoints are corrupt, the replica reports that it is s
   scene.readAll(faulty);
 });
 
-test('E62 E103 if batches are missing from the middle of a log, all replicas on the node are replaced without data loss', () => {
+test('if batches are missing from the middle of a log, all replicas on the node are replaced without data loss', () => {
   for (const seed of [62, 162, 262]) {
     const scene = new DiskScene(seed);
     const [healthy, faulty] = [scene.machine(0), scene.machine(1 + (seed % 2))];
@@ -244,7 +244,7 @@ test('E62 E103 if batches are missing from the middle of a log, all replicas on 
   }
 });
 
-test('E63 E64 on a full disk or a failed fsync, the node exits without acknowledging the write, and later recovers', () => {
+test('on a full disk or a failed fsync, the node exits without acknowledging the write, and later recovers', () => {
   for (const code of ['ENOSPC', 'EIO'] as const) {
     const scene = new DiskScene(63);
     const [healthy, faulty] = [scene.machine(0), scene.machine(1)];
@@ -261,7 +261,7 @@ test('E63 E64 on a full disk or a failed fsync, the node exits without acknowled
   }
 });
 
-test('E65 a leader with a stalled disk loses leadership, and clients continue', () => {
+test('a leader with a stalled disk loses leadership, and clients continue', () => {
   const scene = new DiskScene(65);
   scene.write(50, scene.machine(0));
   scene.converge();
@@ -278,7 +278,7 @@ test('E65 a leader with a stalled disk loses leadership, and clients continue', 
   scene.readAll(other);
 });
 
-test('E60 E104 repeated power loss on all nodes under load leaves no replica suspect and loses no acknowledged write', () => {
+test('repeated power loss on all nodes under load leaves no replica suspect and loses no acknowledged write', () => {
   const scene = new DiskScene(104);
   const { machines } = scene.cluster;
   const groups = [META_GROUP, 1, 2];

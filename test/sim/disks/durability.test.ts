@@ -50,7 +50,7 @@ function campaign(
   return counts;
 }
 
-test('E60 E104 power loss on all nodes in the middle of disk writes loses nothing, and leaves no replica suspect', () => {
+test('power loss on all nodes in the middle of disk writes loses nothing, and leaves no replica suspect', () => {
   const counts = campaign(
     1,
     ({ cuts = 0 }) => cuts < CUTS,
@@ -67,7 +67,7 @@ test('E60 E104 power loss on all nodes in the middle of disk writes loses nothin
   expect(counts['suspect_found']).toBe(0);
 });
 
-test('E58 E62 E103 bit flips on one of three nodes lose nothing, cause no wrong reply, and are repaired', () => {
+test('bit flips on one of three nodes lose nothing, cause no wrong reply, and are repaired', () => {
   // A flip may hit data that is no longer needed, so each location is hit until enough flips have been detected.
   const isDue = (counts: Counts, place: Place): boolean =>
     (counts[`${place}: flips`] ?? 0) < FLIPS_PER_PLACE ||

@@ -54,7 +54,7 @@ function endIncident(world: PlainWorld): void {
 const stateOf = (cluster: ClusterResponse | null, node: number): string =>
   cluster?.nodes.find(({ id }) => id === node)?.state ?? '';
 
-test('E62 the first disk failure is repaired in place, the second drains the node, and an operator can undo the drain', () => {
+test('the first disk failure is repaired in place, the second drains the node, and an operator can undo the drain', () => {
   const world = new PlainWorld(SHARDS, 21, { nodes: 4 });
   work(world);
   const machine = world.cluster.ofNode(2) as Machine;
@@ -70,7 +70,7 @@ test('E62 the first disk failure is repaired in place, the second drains the nod
   expect(stateOf(world.look(), 2)).toBe('up');
 });
 
-test('E62 replicas keep being replaced in place until a node that can take them joins', () => {
+test('replicas keep being replaced in place until a node that can take them joins', () => {
   const world = new PlainWorld(SHARDS, 22);
   work(world);
   const machine = world.cluster.ofNode(2) as Machine;

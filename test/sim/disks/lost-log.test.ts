@@ -41,7 +41,7 @@ function loseBatches({ cluster }: PlainWorld, machine: Machine, from: number, co
   new LogDamage(machine.disk).loseBatches(from, count);
 }
 
-test('E167 a node that lost its membership with its log never votes again under the ids of its replicas', () => {
+test('a node that lost its membership with its log never votes again under the ids of its replicas', () => {
   const world = new PlainWorld(SHARDS, 3, { nodes: 5 });
   const { cluster } = world;
   const leader = world.leaderOf(GROUP);
@@ -70,7 +70,7 @@ test('E167 a node that lost its membership with its log never votes again under 
   expect(replicaOn(world, second, GROUP)?.replica).toBeGreaterThan(before?.replica ?? 0);
 });
 
-describe('E168 whichever part of its log a node loses, its replicas are replaced or it is rejected with a specific error', () => {
+describe('whichever part of its log a node loses, its replicas are replaced or it is rejected with a specific error', () => {
   /**
    * In the node's first run, batch 1 opens the log, batch 2 has the node's own records, and batch 3 has its membership
    * and first replicas.
@@ -109,7 +109,7 @@ describe('E168 whichever part of its log a node loses, its replicas are replaced
   });
 });
 
-test('E168 a node is rejected if its state has replicas but lost the drain that identifies their owner', () => {
+test('a node is rejected if its state has replicas but lost the drain that identifies their owner', () => {
   const world = new PlainWorld(SHARDS, 5, { nodes: 3 });
   const { cluster } = world;
   const [machine, other] = cluster.machines as [Machine, Machine];
@@ -125,7 +125,7 @@ test('E168 a node is rejected if its state has replicas but lost the drain that 
   expect(ask(world, other, 'GET', KEY)).toMatchObject({ text: 'kept' });
 });
 
-test('E168 a node that joined later and lost its log never has replicas under their old ids again', () => {
+test('a node that joined later and lost its log never has replicas under their old ids again', () => {
   const world = new PlainWorld(SHARDS, 5, { nodes: 3 });
   const { cluster } = world;
   const joined = cluster.add();
@@ -143,7 +143,7 @@ test('E168 a node that joined later and lost its log never has replicas under th
   });
 });
 
-test('E169 a node whose log lost batches does not create a cluster, because it may already belong to one', () => {
+test('a node whose log lost batches does not create a cluster, because it may already belong to one', () => {
   const world = new PlainWorld(1, 5, { nodes: 1 });
   const { cluster } = world;
   const [machine] = cluster.machines as [Machine];

@@ -58,7 +58,7 @@ function untilEqual(world: MemoryWorld): void {
 const followerIn = (world: MemoryWorld): Machine =>
   world.three.findLast((machine) => machine !== world.leaderOf(1)) as Machine;
 
-test('E460 under steady fills, a node holds no checkpoint and only a short log', () => {
+test('under steady fills, a node holds no checkpoint and only a short log', () => {
   const world = startCache(1);
   expect(fill(world, 5 * MEMORY_MAX)).toBeLessThan(RECENT_BYTES);
   expect(world.three.flatMap(checkpointsOf)).toEqual([]);
@@ -68,7 +68,7 @@ test('E460 under steady fills, a node holds no checkpoint and only a short log',
 test.each([
   ['catches up from the log', 8 * MIB, 0],
   ['gets a snapshot once its entries no longer fit', 20 * MIB, 1],
-])('E461 a follower that was away %s, and the memory for that is freed', (_, bytes, snapshots) => {
+])('a follower that was away %s, and the memory for that is freed', (_, bytes, snapshots) => {
   const world = startCache(2);
   const follower = followerIn(world);
   world.cluster.pause(follower);
@@ -85,7 +85,7 @@ test.each([
   expect(Math.max(...world.three.map(heldBytes))).toBeLessThan(RECENT_BYTES);
 });
 
-test('E461 a restarted node is rebuilt from a snapshot while clients write', () => {
+test('a restarted node is rebuilt from a snapshot while clients write', () => {
   const world = startCache(3);
   fill(world, 2 * MEMORY_MAX);
   const follower = followerIn(world);
@@ -98,7 +98,7 @@ test('E461 a restarted node is rebuilt from a snapshot while clients write', () 
   expect(world.three.flatMap(checkpointsOf)).toEqual([]);
 });
 
-test('E461 writes that outrun a snapshot are slowed down until the new replica has caught up', () => {
+test('writes that outrun a snapshot are slowed down until the new replica has caught up', () => {
   const world = startCache(9);
   world.set('moves.bytesPerSecondMax', '1mb');
   fill(world, 2 * MEMORY_MAX);
@@ -116,7 +116,7 @@ test('E461 writes that outrun a snapshot are slowed down until the new replica h
   expect(world.loop.now() - sinceMs).toBeLessThan(1500);
 });
 
-test('E463 a follower that applies slowly stops taking entries, and then catches up', () => {
+test('a follower that applies slowly stops taking entries, and then catches up', () => {
   const world = startCache(6);
   const follower = followerIn(world);
   const { nodeId } = follower;
@@ -131,7 +131,7 @@ test('E463 a follower that applies slowly stops taking entries, and then catches
   untilEqual(world);
 });
 
-test('E462 a backup needs no checkpoint from before it, and leaves none', async () => {
+test('a backup needs no checkpoint from before it, and leaves none', async () => {
   const world = startCache(7);
   fill(world, 3 * MEMORY_MAX);
   const copy = new BackupWorld(1, 8);
@@ -155,7 +155,7 @@ test('a checkpoint that an operator asks for is deleted, and erasure needs none'
   expect(Math.max(...world.three.map(heldBytes))).toBeLessThan(VALUE_BYTES);
 });
 
-test('E462 a shard that has lost its majority is recovered from a replica without a checkpoint', async () => {
+test('a shard that has lost its majority is recovered from a replica without a checkpoint', async () => {
   const world = MemoryWorld.start(1, 5, 5, 3, { memory: { max: MEMORY_MAX, maxItems: 0 } });
   const { machines } = world.cluster;
   const hosts = (group: number): Machine[] =>

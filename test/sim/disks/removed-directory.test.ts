@@ -10,7 +10,7 @@ import { SimDisk } from '../world/disk.js';
 
 const NOTICED_MS_MAX = 1_000;
 
-test('E171 a node whose data directory is removed exits, and rejoins as a new node', () => {
+test('a node whose data directory is removed exits, and rejoins as a new node', () => {
   const world = new PlainWorld(2, 11);
   const { cluster } = world;
   const [machine] = cluster.machines as [Machine];
@@ -26,7 +26,7 @@ test('E171 a node whose data directory is removed exits, and rejoins as a new no
   expect(machine.lives).toBe(lives + 1);
 });
 
-test('E171 a node whose data directory is replaced with an older copy exits, and the copy is rejected', () => {
+test('a node whose data directory is replaced with an older copy exits, and the copy is rejected', () => {
   const world = new PlainWorld(2, 12);
   const { cluster, loop } = world;
   const [machine] = cluster.machines as [Machine];

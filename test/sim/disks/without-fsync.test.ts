@@ -35,7 +35,7 @@ function followersOf(world: PlainWorld): [Machine, Machine] {
   return world.cluster.machines.filter((machine) => machine !== leader) as [Machine, Machine];
 }
 
-test('E173 a follower that lost power without fsync is suspect, and is replaced', () => {
+test('a follower that lost power without fsync is suspect, and is replaced', () => {
   const world = new PlainWorld(SHARDS, 4, { sync: false });
   const { cluster } = world;
   writeTo(world);
@@ -48,7 +48,7 @@ test('E173 a follower that lost power without fsync is suspect, and is replaced'
   expect(machine.log.tail().join('\n')).toContain('power was lost while log.sync was off');
 });
 
-test('E173 a process loses nothing if it is killed, or shut down gracefully before its machine', () => {
+test('a process loses nothing if it is killed, or shut down gracefully before its machine', () => {
   const world = new PlainWorld(SHARDS, 4, { sync: false });
   const { cluster } = world;
   writeTo(world);
@@ -66,7 +66,7 @@ test('E173 a process loses nothing if it is killed, or shut down gracefully befo
   expect([killed, stopped].map((machine) => replicaOn(world, machine)?.replica)).toEqual(before);
 });
 
-test('E174 one power loss without fsync loses no acknowledged write, even while the leader is unavailable', () => {
+test('one power loss without fsync loses no acknowledged write, even while the leader is unavailable', () => {
   for (let seed = 1; seed <= seedsToPlay(4, 10); seed++) {
     const world = new PlainWorld(SHARDS, seed, { sync: false });
     const { cluster } = world;
@@ -88,7 +88,7 @@ test('E174 one power loss without fsync loses no acknowledged write, even while 
   }
 });
 
-describe('E175 if all nodes lose power without fsync, the cluster recovers with the remaining data', () => {
+describe('if all nodes lose power without fsync, the cluster recovers with the remaining data', () => {
   test.for([1, 2, 3, 5])('%i nodes', (nodes) => {
     for (let seed = 1; seed <= SEEDS; seed++) {
       const world = new PlainWorld(SHARDS, seed, { sync: false, nodes });
@@ -107,7 +107,7 @@ describe('E175 if all nodes lose power without fsync, the cluster recovers with 
   });
 });
 
-test('E174 random faults, of which one machine may lose power, lose no acknowledged write', () => {
+test('random faults, of which one machine may lose power, lose no acknowledged write', () => {
   for (let seed = 1; seed <= SEEDS; seed++) {
     const { failure } = runSimulation({
       seed,

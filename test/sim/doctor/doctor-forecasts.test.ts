@@ -47,7 +47,7 @@ test('finding slot_filling: a growing placement is reported with its time left, 
   }
 });
 
-test('E362 a slot gets only the memory that other data leaves, and is reported again after it has filled that', async () => {
+test('a slot gets only the memory that other data leaves, and is reported again after it has filled that', async () => {
   const world = await smallWorld('4mb');
   for (let i = 0; i < 20; i++) world.fill(`k${i}:`, 100, 1000);
   for (let rise = 0; rise < 2; rise++) {

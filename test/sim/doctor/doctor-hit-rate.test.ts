@@ -63,7 +63,7 @@ test.each([
   ['lfu', 'skewed'],
   ['lru', 'expiring'],
   ['lru', 'invalidated'],
-] as const)('E464 under %s, twice the memory brings the predicted hit rate: %s', async (policy, load) => {
+] as const)('under %s, twice the memory brings the predicted hit rate: %s', async (policy, load) => {
   const world = await startCache(policy);
   for (let i = 0; i < 10; i++) world.fill(`unused:${i}:`, ITEMS / 10);
   const use = application(world, LOADS[load]);
@@ -77,7 +77,7 @@ test.each([
   expect(after).toBeGreaterThan(predicted - 5);
 });
 
-test('E464 under volatile-ttl, evictions are reported without a prediction', async () => {
+test('under volatile-ttl, evictions are reported without a prediction', async () => {
   const world = await startCache('volatile-ttl');
   application(world, { nextKey: uniform, ttlSeconds: 600 })(40);
   await world.find('prefix_evicted');

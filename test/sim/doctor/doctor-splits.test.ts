@@ -4,7 +4,7 @@ import { DoctorWorld } from '../worlds/doctor-world.js';
 
 const SCRIPT = "return redis.call('INCR', KEYS[1]) + redis.call('INCR', 'bull:q:' .. ARGV[1])";
 
-test('finding split_blocked: E229 a large shard whose scripts span slots splits only once their keys are placed', async () => {
+test('finding split_blocked: a large shard whose scripts span slots splits only once their keys are placed', async () => {
   const world = await DoctorWorld.settled(1, 1);
   world.set('shards.autoPlace', 'off');
   world.set('internal.loadWindowMs', '3000');

@@ -6,7 +6,7 @@ import { OUTPUT_BYTES_MAX } from '../../support/drain-workload.js';
 import { sendRedis } from '../clients/resp-call.js';
 import { gauge, TinyWorld } from './run.js';
 
-test('E388 a long blocking pop over HTTP is requeued unless its whole response is written', async () => {
+test('a long blocking pop over HTTP is requeued unless its whole response is written', async () => {
   const world = new TinyWorld(1, 1, OUTPUT_BYTES_MAX, 100_000);
   const via = world.leaderOf(1);
   const elements = Array.from({ length: 150 }, (_, i) => `${i}`.padEnd(400, '.'));
@@ -30,7 +30,7 @@ test('E388 a long blocking pop over HTTP is requeued unless its whole response i
   expect(await pop(1)).toEqual([body, 0, 0]);
 });
 
-test.each([1, 3])('E389 a blocking XREAD of many short streams in %i shards is streamed', async (shards) => {
+test.each([1, 3])('a blocking XREAD of many short streams in %i shards is streamed', async (shards) => {
   // Each stream is below the 32 KiB of a long result, and together they exceed the limit on a whole result.
   const world = new TinyWorld(shards, 1, 1024 * 1024);
   const via = world.leaderOf(1);
@@ -52,7 +52,7 @@ test.each([1, 3])('E389 a blocking XREAD of many short streams in %i shards is s
 test.each([
   ['finishes', 3],
   ['requeues', 150],
-])('E388 a node that shuts down %s a pop of %i elements for a slow client', async (fate, count) => {
+])('a node that shuts down %s a pop of %i elements for a slow client', async (fate, count) => {
   const world = new TinyWorld(1, 1, OUTPUT_BYTES_MAX, 100_000);
   const via = world.leaderOf(1);
   sendRedis(world, via, [['RPUSH', 'q', ...Array.from({ length: count }, () => '.'.repeat(400))]])();
@@ -68,7 +68,7 @@ test.each([
   expect([isDelivered, Number(left[0])]).toEqual(fate === 'finishes' ? [true, 0] : [false, count]);
 });
 
-test('E388 a node that shuts down requeues a pop that is unwritten when its listener closes', async () => {
+test('a node that shuts down requeues a pop that is unwritten when its listener closes', async () => {
   const world = new TinyWorld(1, 1);
   const via = world.leaderOf(1);
   // The listener closes only at the timeout, and the requeue follows. By default, the node would count as hung by then.
@@ -90,7 +90,7 @@ test('a blocking XREAD that fails closes the results that it already has', () =>
   expect([reply, gauge(world, 'streamed_results')]).toEqual([expect.stringContaining('WRONGTYPE'), 0]);
 });
 
-test('E389 a blocking XREAD returns the entries that it has found, even if reading them outlasts its timeout', async () => {
+test('a blocking XREAD returns the entries that it has found, even if reading them outlasts its timeout', async () => {
   const world = new TinyWorld(3, 1, 1024 * 1024);
   const via = world.leaderOf(1);
   const keys = Array.from({ length: 200 }, (_, i) => `s${i}`);
@@ -106,7 +106,7 @@ test('E389 a blocking XREAD returns the entries that it has found, even if readi
 });
 
 test.each(['BLMPOP 0 1 q LEFT COUNT 2000', 'LPOP q 2000'])(
-  'E388 a node that shuts down requeues a long pop that a Redis client has not read: %s',
+  'a node that shuts down requeues a long pop that a Redis client has not read: %s',
   async (command) => {
     const world = new TinyWorld(1, 1, 1024 * 1024);
     const via = world.leaderOf(1);
@@ -119,7 +119,7 @@ test.each(['BLMPOP 0 1 q LEFT COUNT 2000', 'LPOP q 2000'])(
   },
 );
 
-test('E388 a node that shuts down leaves time to requeue a long pop before its timeout', () => {
+test('a node that shuts down leaves time to requeue a long pop before its timeout', () => {
   const world = new TinyWorld(1, 1, 1024 * 1024, 16 * 1024 * 1024);
   const via = world.leaderOf(1);
   for (let i = 0; i < 16; i++) sendRedis(world, via, [['RPUSH', 'q', '.'.repeat(512 * 1024)]])();

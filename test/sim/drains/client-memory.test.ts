@@ -50,7 +50,7 @@ class FullNode {
   }
 }
 
-test("E314 a pop doesn't wait for the memory of the replies behind it", () => {
+test("a pop doesn't wait for the memory of the replies behind it", () => {
   const node = new FullNode();
   const stalled = [1, 2].map(() => node.send([...GETS, ['SET', '{b}x', '1']]));
   node.world.run(300);
@@ -68,7 +68,7 @@ test("E314 a pop doesn't wait for the memory of the replies behind it", () => {
 test.each<[string, Command[]]>([
   ['before a write', [...GETS, ['SET', 'k', '1']]],
   ['in a transaction', [['MULTI'], ...GETS, ['EXEC']]],
-])('E314 reads %s wait while the memory is full', (_, commands) => {
+])('reads %s wait while the memory is full', (_, commands) => {
   const node = new FullNode();
   const clients = [];
   for (let i = 0; i < 20; i++) {
@@ -81,7 +81,7 @@ test.each<[string, Command[]]>([
   for (const { receivedBytes } of clients) expect(receivedBytes).toBeGreaterThan(3 * VALUE_BYTES);
 });
 
-test('E314 an HTTP read waits while the memory is full', async () => {
+test('an HTTP read waits while the memory is full', async () => {
   const node = new FullNode();
   const { world, via } = node;
   const stalled = [1, 2, 3].map(() => node.send([...GETS, ['SET', '{b}x', '1']]));
@@ -95,7 +95,7 @@ test('E314 an HTTP read waits while the memory is full', async () => {
   expect(body.length).toBeGreaterThan(VALUE_BYTES);
 });
 
-test('E318 blocked readers of a large stream entry take turns', () => {
+test('blocked readers of a large stream entry take turns', () => {
   const node = new FullNode();
   const readers = Array.from({ length: 20 }, () => node.send([['XREAD', 'BLOCK', '0', 'STREAMS', 's', '$']]));
   node.world.run(500);

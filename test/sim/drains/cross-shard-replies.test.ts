@@ -94,7 +94,7 @@ function expectNothingLeft(world: TinyWorld): void {
   expect([gauge(world, 'streamed_results'), gauge(world, 'client_memory_bytes')]).toEqual([0, 0]);
 }
 
-test('E308 Redis clients, the SDK and HTTP get the same replies as if they were short', async () => {
+test('Redis clients, the SDK and HTTP get the same replies as if they were short', async () => {
   const script = "redis.call('INCR', KEYS[2]) return {string.rep('x', 70000), redis.call('LLEN', KEYS[1])}";
   const commands = [...STREAMED, ['EVAL', script, '2', A.list, B.string]];
   const reads = [
@@ -123,7 +123,7 @@ test('E308 Redis clients, the SDK and HTTP get the same replies as if they were 
   expectNothingLeft(world);
 });
 
-test('E334 a slow client gets one version of an MGET, while its keys are deleted and move to another shard', async () => {
+test('a slow client gets one version of an MGET, while its keys are deleted and move to another shard', async () => {
   // With this limit, a client that only leaves the network's buffers unread isn't disconnected.
   const world = filledWorld(512 * 1024);
   const repeated = Array.from({ length: 6 }, () => strings).flat();
@@ -137,7 +137,7 @@ test('E334 a slow client gets one version of an MGET, while its keys are deleted
   expectNothingLeft(world);
 });
 
-test('E334 an MGET is one version while others keep writing its keys, and a shard splits', async () => {
+test('an MGET is one version while others keep writing its keys, and a shard splits', async () => {
   const world = filledWorld();
   const [first, last] = [keysOf(PARTICIPANT, SHARDS, 1)[0], keysOf(PRIMARY, SHARDS, 1)[0]] as [
     string,
@@ -166,10 +166,10 @@ test('E334 an MGET is one version while others keep writing its keys, and a shar
 });
 
 test.each<[string, Command, string]>([
-  ['E364 a read-only transaction', ['EXISTS', A.list, C.list], '2'],
-  ['E390 a transaction with KEYS', ['KEYS', A.list], `[${A.list}]`],
+  ['a read-only transaction', ['EXISTS', A.list, C.list], '2'],
+  ['a transaction with KEYS', ['KEYS', A.list], `[${A.list}]`],
   [
-    'E391 a transaction whose script reads an undeclared key',
+    'a transaction whose script reads an undeclared key',
     ['EVAL_RO', "return redis.call('GET', ARGV[1])", '1', B.set, B.string],
     'VERSION',
   ],
@@ -196,7 +196,7 @@ test.each<[string, Command, string]>([
   expectNothingLeft(world);
 });
 
-test('E364 a transaction of many short strings is one version while others keep writing its keys', async () => {
+test('a transaction of many short strings is one version while others keep writing its keys', async () => {
   const world = filledWorld(16 * OUTPUT_BYTES_MAX);
   // Nearly all values are too short for a handle, and together they exceed the limit of shards 1 and 3.
   const repeat = (each: string[]): string[] => Array.from({ length: 8 }, () => each).flat();
@@ -218,7 +218,7 @@ test('E364 a transaction of many short strings is one version while others keep 
   expectNothingLeft(world);
 });
 
-test('E334 an MGET runs again if recovery has released its locks', async () => {
+test('an MGET runs again if recovery has released its locks', async () => {
   const world = filledWorld();
   const via = fetcherOf(world);
   const [first, last] = [keysOf(PARTICIPANT, SHARDS, 1)[0], keysOf(PRIMARY, SHARDS, 1)[0]] as [
@@ -251,7 +251,7 @@ test('E334 an MGET runs again if recovery has released its locks', async () => {
 test.each([
   ['a participant', A],
   ['the primary shard', C],
-])('E309 nothing is applied if the reply of %s exceeds its limit', (_name, { list }) => {
+])('nothing is applied if the reply of %s exceeds its limit', (_name, { list }) => {
   const world = filledWorld();
   const commands = DRAIN.toSpliced(1, 0, ['LRANGE', list, '0', '-1']);
   expect(sendRedis(world, bystanderOf(world), commands)().at(-1)).toMatch(/nothing was applied/);
@@ -259,7 +259,7 @@ test.each([
   expectNothingLeft(world);
 });
 
-test('E309 a transaction keeps its locks and its deadline while its replies arrive', async () => {
+test('a transaction keeps its locks and its deadline while its replies arrive', async () => {
   const world = filledWorld();
   world.network.setQuality({ delayMs: [12, 14] });
   const pending = world.pipeline(bystanderOf(world), DRAIN, 0);
@@ -275,7 +275,7 @@ test.each([
   ['prepare', PARTICIPANT],
   ['decide', PRIMARY],
 ])(
-  'E309 the reply to %s is fetched from the next leader if the leader dies while sending it',
+  'the reply to %s is fetched from the next leader if the leader dies while sending it',
   async (_name, shard) => {
     const world = filledWorld();
     const leader = world.leaderOf(shard);
@@ -296,37 +296,34 @@ test.each([
   ['continues', null],
   ['runs again if the old leader dies while the route still waits for it', 0],
   ['fails with a retryable error if the old leader dies later', REROUTE_GRACE_MS],
-])(
-  'E310 when leadership moves while a part of a read is being fetched, the read %s',
-  async (_name, diesInMs) => {
-    const world = filledWorld(16 * OUTPUT_BYTES_MAX);
-    const [leader, via] = [world.leaderOf(PARTICIPANT), fetcherOf(world)];
-    const key = keysOf(PARTICIPANT, SHARDS, 2)[1] as string;
-    const reads = Array.from({ length: 1500 }, () => ['GET', key]);
-    world.network.setQuality({ delayMs: [12, 14] });
-    const pending = world.pipeline(via, [['MULTI'], ...reads, ['LLEN', C.list], ['EXEC']], 0);
-    world.run(500);
-    // A transfer is refused in the round trip after each of the leader's checks of its quorum.
-    for (let i = 0; i < 5; i++) {
-      if (world.cluster.leaders(PARTICIPANT).includes(leader))
-        world.cluster.transfer(leader, PARTICIPANT, via.nodeId);
-      world.run(100);
-    }
-    // Other clients don't wait for the fetch.
-    expect(sendRedis(world, via, [['SET', A.string, 'new']])()).toEqual(['OK']);
-    expect([world.leaderOf(PARTICIPANT) === via, gauge(world, 'streamed_results')]).toEqual([true, 1]);
-    if (diesInMs !== null) {
-      world.run(diesInMs);
-      world.cluster.crash(leader, 'kill');
-    }
-    const reply = (await world.play(() => pending)).at(-1);
-    if (diesInMs === REROUTE_GRACE_MS) expect(reply).toMatch(/^-?(CLUSTERDOWN|TRYAGAIN)/);
-    else expect(reply).toBe(`[${`${values[strings.indexOf(key)]} `.repeat(reads.length)}${members.length}]`);
-    expectNothingLeft(world);
-  },
-);
+])('when leadership moves while a part of a read is being fetched, the read %s', async (_name, diesInMs) => {
+  const world = filledWorld(16 * OUTPUT_BYTES_MAX);
+  const [leader, via] = [world.leaderOf(PARTICIPANT), fetcherOf(world)];
+  const key = keysOf(PARTICIPANT, SHARDS, 2)[1] as string;
+  const reads = Array.from({ length: 1500 }, () => ['GET', key]);
+  world.network.setQuality({ delayMs: [12, 14] });
+  const pending = world.pipeline(via, [['MULTI'], ...reads, ['LLEN', C.list], ['EXEC']], 0);
+  world.run(500);
+  // A transfer is refused in the round trip after each of the leader's checks of its quorum.
+  for (let i = 0; i < 5; i++) {
+    if (world.cluster.leaders(PARTICIPANT).includes(leader))
+      world.cluster.transfer(leader, PARTICIPANT, via.nodeId);
+    world.run(100);
+  }
+  // Other clients don't wait for the fetch.
+  expect(sendRedis(world, via, [['SET', A.string, 'new']])()).toEqual(['OK']);
+  expect([world.leaderOf(PARTICIPANT) === via, gauge(world, 'streamed_results')]).toEqual([true, 1]);
+  if (diesInMs !== null) {
+    world.run(diesInMs);
+    world.cluster.crash(leader, 'kill');
+  }
+  const reply = (await world.play(() => pending)).at(-1);
+  if (diesInMs === REROUTE_GRACE_MS) expect(reply).toMatch(/^-?(CLUSTERDOWN|TRYAGAIN)/);
+  else expect(reply).toBe(`[${`${values[strings.indexOf(key)]} `.repeat(reads.length)}${members.length}]`);
+  expectNothingLeft(world);
+});
 
-test('E310 if the node of one stream dies, a reply that has begun ends the connection, and the SDK reads again', async () => {
+test('if the node of one stream dies, a reply that has begun ends the connection, and the SDK reads again', async () => {
   const world = filledWorld();
   const pending = world.pipeline(fetcherOf(world), [MGET], 2000);
   await world.play(async () => {
@@ -343,7 +340,7 @@ test('E310 if the node of one stream dies, a reply that has begun ends the conne
 test.each([
   ['before its reply', 0],
   ['in the middle of its reply', 500],
-])('E310 a client that disconnects %s leaves nothing behind', (_name, afterMs) => {
+])('a client that disconnects %s leaves nothing behind', (_name, afterMs) => {
   const world = filledWorld();
   const ignore = (): void => undefined;
   const address = bystanderOf(world).settings.resp[0]?.address ?? '';

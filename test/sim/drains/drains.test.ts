@@ -15,7 +15,7 @@ const BATCHES = 300;
 const SEEDS_THAT_FAILED = [258, 259];
 const POP_SCRIPT = ['EVAL', "return redis.call('LPOP', KEYS[1])", '1', 'q'];
 
-test('E281 with tiny limits and slow readers, each element is delivered or still stored', async () => {
+test('with tiny limits and slow readers, each element is delivered or still stored', async () => {
   const replies: string[] = [];
   const seeds = Array.from({ length: Math.max(3, seedsToPlay(8, 400)) }, (_, i) => i + 1);
   for (const seed of new Set([...seeds, ...SEEDS_THAT_FAILED]))
@@ -50,7 +50,7 @@ test.each([
   ['follower', [POP_SCRIPT]],
   ['leader', [['LPOP', 'q']]],
   ['follower', [['MULTI'], ['LINDEX', 'q', '0'], ['LTRIM', 'q', '1', '-1'], ['EXEC']]],
-])('E282 a pipeline through the %s waits for its client, and others pass it: %j', async (where, take) => {
+])('a pipeline through the %s waits for its client, and others pass it: %j', async (where, take) => {
   const { world, via } = setUp(where);
   const pending = world.pipeline(via, Array.from({ length: BATCHES }, () => take).flat(), 9000);
   world.run(7000);
@@ -64,7 +64,7 @@ test.each([
   );
 });
 
-test("E282 a client that is owed scripts' replies gets them all, however long it reads nothing", async () => {
+test("a client that is owed scripts' replies gets them all, however long it reads nothing", async () => {
   const { world, via } = setUp('follower');
   const replies = await world.play(() => world.pipeline(via, Array(BATCHES).fill(POP_SCRIPT), 30_000));
   expect(replies.map((reply) => /\d+|.*/.exec(reply)?.[0])).toEqual(
@@ -72,7 +72,7 @@ test("E282 a client that is owed scripts' replies gets them all, however long it
   );
 });
 
-test('E282 a client that reads none of its pops for the grace period is disconnected, and its delayed pops never run', async () => {
+test('a client that reads none of its pops for the grace period is disconnected, and its delayed pops never run', async () => {
   const { world, via } = setUp('follower');
   const replies = await world.play(() => world.pipeline(via, Array(BATCHES).fill(['LPOP', 'q']), 15_000));
   expect(replies.length).toBeLessThan(BATCHES);
@@ -81,7 +81,7 @@ test('E282 a client that reads none of its pops for the grace period is disconne
 });
 
 test.each(['leader', 'follower'])(
-  "E282 a pipeline of reads through the %s isn't cut off because of the replies in its socket's buffer",
+  "a pipeline of reads through the %s isn't cut off because of the replies in its socket's buffer",
   async (where) => {
     const { world, via } = setUp(where);
     askRedis(world, via, ['SET', 'k', 'x'.repeat(300)]);
@@ -91,7 +91,7 @@ test.each(['leader', 'follower'])(
 );
 
 test.each(['leader', 'follower'])(
-  'E162 gRPC reads through the %s wait for their client, and none fails',
+  'gRPC reads through the %s wait for their client, and none fails',
   async (where) => {
     const { world, via } = setUp(where);
     askRedis(world, via, ['SET', 'k', BATCH]);
@@ -102,14 +102,14 @@ test.each(['leader', 'follower'])(
   },
 );
 
-test('E283 a pipeline that ends with QUIT gets all of its replies, however late the client starts reading', async () => {
+test('a pipeline that ends with QUIT gets all of its replies, however late the client starts reading', async () => {
   const { world, via } = setUp('leader');
   const commands = [...Array.from({ length: 3 }, () => ['LPOP', 'q', '4']), ['QUIT']];
   const replies = await world.play(() => world.pipeline(via, commands, 9000));
   expect(replies.map((reply) => Math.round(reply.length / BATCH.length))).toEqual([4, 4, 4, 0]);
 });
 
-test('E284 a transaction whose KEYS has too many results applies nothing', () => {
+test('a transaction whose KEYS has too many results applies nothing', () => {
   const world = new TinyWorld(2, 1);
   const via = world.leaderOf(1);
   const transaction = [['MULTI'], ['KEYS', '*'], ['FLUSHDB'], ['EXEC']];
@@ -127,7 +127,7 @@ test.each([
   ['a reply that is too large', ['HRANDFIELD', 'h', '-100', 'WITHVALUES']],
   ['a script whose reply is too large', ['EVAL', "return string.rep('x', 100000)", '1', 'h']],
   ['a key that is too long', ['GET', 'k'.repeat(70_000)]],
-])('E284 %s fails the whole transaction', (_what, read) => {
+])('%s fails the whole transaction', (_what, read) => {
   const world = new TinyWorld(1, 1);
   const via = world.leaderOf(1);
   askRedis(world, via, ['HSET', 'h', 'f', BATCH]);
@@ -137,7 +137,7 @@ test.each([
   expect(world.number('EXISTS', 'h')).toBe(1);
 });
 
-test("E286 an idle SDK client doesn't occupy the shard's space for replies", async () => {
+test("an idle SDK client doesn't occupy the shard's space for replies", async () => {
   const { world } = setUp('leader');
   await world.play(async () => {
     for (let i = 0; i < 3; i++) {
@@ -147,7 +147,7 @@ test("E286 an idle SDK client doesn't occupy the shard's space for replies", asy
   });
 });
 
-test('E305 waiting pops take no more elements than their client has room for', async () => {
+test('waiting pops take no more elements than their client has room for', async () => {
   const POPS = 30;
   const { world, via } = setUp('leader');
   await world.play(async () => {
@@ -168,7 +168,7 @@ test('E305 waiting pops take no more elements than their client has room for', a
   });
 });
 
-test('E287 the SDK waits for a large reply on a slow link', async () => {
+test('the SDK waits for a large reply on a slow link', async () => {
   const BYTES_PER_MS = 1500;
   const world = new CacheWorld({ shards: 1 });
   askRedis(world, world.leaderOf(1), ['SETRANGE', 'k', '3000000', 'x']);
@@ -203,7 +203,7 @@ const count = (key: string): string[] => [
 test.each([
   ['scripts', [count('b')]],
   ['transactions that now span two shards', [['MULTI'], count('b'), ['INCR', 'f'], ['EXEC']]],
-])('E289 a split reroutes delayed %s, although later commands are delayed too', async (_what, take) => {
+])('a split reroutes delayed %s, although later commands are delayed too', async (_what, take) => {
   const world = new TinyWorld(2, 1, 2 * 1024 * 1024);
   const numbers = ['1', '2', '3', '4'];
   // The first reply from shard 2 can't be sent before those from shard 1, so the buffer stays full.
@@ -226,7 +226,7 @@ test.each([
     'a group name that is too long',
     "redis.pcall('XGROUP', 'CREATE', 's', string.rep('g', 70000), '0', 'MKSTREAM')",
   ],
-])('E290 %s rolls back a script that uses pcall', (_what, call) => {
+])('%s rolls back a script that uses pcall', (_what, call) => {
   const world = new CacheWorld({ shards: 1 });
   const via = world.leaderOf(1);
   askRedis(world, via, ['RPUSH', 'q', BATCH]);
@@ -240,7 +240,7 @@ test.each([
   ['SCAN with a pattern that is too long', ['SCAN', '0', 'MATCH', '*'.repeat(2000)]],
   ['a script with a key that is too long', ['EVAL', 'return 1', '1', 'k'.repeat(70_000)]],
   ['a script that is too long', ['EVAL', `return 1${' '.repeat(1024 * 1024)}`, '0']],
-])('E291 %s, which the node rejects, fails the whole transaction', (_what, read) => {
+])('%s, which the node rejects, fails the whole transaction', (_what, read) => {
   const world = new CacheWorld({ shards: 1 });
   const via = world.leaderOf(1);
   askRedis(world, via, ['SET', 'k', 'v']);
@@ -250,7 +250,7 @@ test.each([
   expect(world.number('EXISTS', 'k')).toBe(1);
 });
 
-test('E290 a script that locks too many keys fails its cross-shard transaction', () => {
+test('a script that locks too many keys fails its cross-shard transaction', () => {
   const world = new CacheWorld({ shards: 2 });
   const via = world.leaderOf(1);
   const script = `for i = 1, 40 do
@@ -264,7 +264,7 @@ test('E290 a script that locks too many keys fails its cross-shard transaction',
   expect(world.number('EXISTS', 'a')).toBe(1);
 });
 
-test('E293 the idle timeout does not close a connection whose client is still reading its replies', async () => {
+test('the idle timeout does not close a connection whose client is still reading its replies', async () => {
   const world = new CacheWorld({ shards: 1 });
   const via = world.leaderOf(1);
   sendRedis(world, via, [

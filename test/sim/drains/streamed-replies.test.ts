@@ -77,7 +77,7 @@ function nodeOf({ cluster }: CacheWorld, where: string): Machine {
 const referenceWorld = (): TinyWorld => filledWorld(undefined, 32 * 1024 * 1024);
 
 describe.each(['leader', 'follower', 'gateway'])('through the %s', (where) => {
-  test('E308 a slow Redis client gets the version that it asked for, while others change and delete the keys', async () => {
+  test('a slow Redis client gets the version that it asked for, while others change and delete the keys', async () => {
     const reference = referenceWorld();
     const expected = sendRedis(reference, reference.leaderOf(1), READS)();
     // With this limit, a client that only leaves the network's buffers unread isn't disconnected.
@@ -102,7 +102,7 @@ describe.each(['leader', 'follower', 'gateway'])('through the %s', (where) => {
     expect(gauge(world, 'client_memory_bytes')).toBe(0);
   });
 
-  test('E334 a slow client gets one version of the keys of a large MGET', async () => {
+  test('a slow client gets one version of the keys of a large MGET', async () => {
     const world = emptyWorld();
     const via = nodeOf(world, where);
     const keys = members.map((_, i) => `s${i}`);
@@ -116,7 +116,7 @@ describe.each(['leader', 'follower', 'gateway'])('through the %s', (where) => {
     expect(gauge(world, 'client_memory_bytes')).toBe(0);
   });
 
-  test('E308 Redis clients, the SDK and HTTP get the same replies as if they were short', async () => {
+  test('Redis clients, the SDK and HTTP get the same replies as if they were short', async () => {
     const run = async (world: TinyWorld): Promise<unknown[]> => {
       const via = nodeOf(world, where);
       const commands = [...READS, ...WHOLE];
@@ -142,7 +142,7 @@ describe.each(['leader', 'follower', 'gateway'])('through the %s', (where) => {
   test.each([
     ['XREAD', 'BLOCK', '1', 'STREAMS', 'stream', '0'],
     ['XREADGROUP', 'GROUP', 'group', 'worker', 'BLOCK', '1', 'STREAMS', 'stream', '>'],
-  ])('E321 a blocking %s delivers a backlog to the SDK and to HTTP', async (name, ...args) => {
+  ])('a blocking %s delivers a backlog to the SDK and to HTTP', async (name, ...args) => {
     const run = (world: TinyWorld): Promise<unknown[]> =>
       world.play(async () => {
         const client = await world.connect();
@@ -154,7 +154,7 @@ describe.each(['leader', 'follower', 'gateway'])('through the %s', (where) => {
     expect(await run(filledWorld(SLICED_BYTES_MAX))).toEqual(await run(referenceWorld()));
   });
 
-  test("E309 a write's reply may be larger than other results, and beyond its own limit nothing is applied", async () => {
+  test("a write's reply may be larger than other results, and beyond its own limit nothing is applied", async () => {
     const world = filledWorld(200_000);
     const via = nodeOf(world, where);
     const drain = (...reads: Command[]): Promise<string[]> =>
@@ -165,7 +165,7 @@ describe.each(['leader', 'follower', 'gateway'])('through the %s', (where) => {
     expect(world.number('EXISTS', ...KEYS)).toBe(KEYS.length - 1);
   });
 
-  test('E310 a client that disconnects leaves nothing behind, and its pop is requeued', () => {
+  test('a client that disconnects leaves nothing behind, and its pop is requeued', () => {
     const world = filledWorld(SLICED_BYTES_MAX);
     const via = nodeOf(world, where);
     const ignore = (): void => undefined;
@@ -187,7 +187,7 @@ describe.each(['leader', 'follower', 'gateway'])('through the %s', (where) => {
   });
 });
 
-test("E310 if the reply's node dies, a reply that has begun ends the connection, and the SDK reads again", async () => {
+test("if the reply's node dies, a reply that has begun ends the connection, and the SDK reads again", async () => {
   const world = filledWorld();
   const via = nodeOf(world, 'gateway');
   const pending = world.pipeline(via, [['LRANGE', 'list', '0', '-1']], 2000);
@@ -201,13 +201,13 @@ test("E310 if the reply's node dies, a reply that has begun ends the connection,
   });
 });
 
-test('E367 the SDK gets a DUMP that exceeds the limit on a whole result', async () => {
+test('the SDK gets a DUMP that exceeds the limit on a whole result', async () => {
   const dump = (world: TinyWorld): Promise<unknown> =>
     world.play(async () => (await world.connect({ deadline: '60s' })).call('DUMP', 'list', { as: 'bytes' }));
   expect(await dump(filledWorld())).toEqual(await dump(referenceWorld()));
 });
 
-test('E310 the stream of a node that has died is dropped', () => {
+test('the stream of a node that has died is dropped', () => {
   const world = filledWorld();
   const via = nodeOf(world, 'gateway');
   void world.pipeline(via, [['LRANGE', 'list', '0', '-1']], 9000);
@@ -218,7 +218,7 @@ test('E310 the stream of a node that has died is dropped', () => {
   expect(gauge(world, 'streamed_results')).toBe(0);
 });
 
-test("E309 a write's long reply is fetched from the next leader if the leader dies while sending it", async () => {
+test("a write's long reply is fetched from the next leader if the leader dies while sending it", async () => {
   const world = filledWorld(SLICED_BYTES_MAX);
   const leader = world.leaderOf(1);
   const commands = [['MULTI'], ['LRANGE', 'list', '0', '-1'], ['DEL', 'list'], ['EXEC']];
@@ -228,7 +228,7 @@ test("E309 a write's long reply is fetched from the next leader if the leader di
   expect((await world.play(() => pending)).at(-1)).toBe(`[[${members.join(' ')}] 1]`);
 });
 
-test('E308 reads in a pipeline keep their order with writes and with a split', async () => {
+test('reads in a pipeline keep their order with writes and with a split', async () => {
   const world = filledWorld();
   const ROUNDS = 6;
   const commands = Array.from({ length: ROUNDS }, () => [

@@ -32,7 +32,7 @@ function startAlone(world: PlainWorld, machine: Machine, value: string): void {
   world.set('repair.afterMs', value);
 }
 
-test('E140 one of two independent recoveries steps down and reports what is lost', () => {
+test('one of two independent recoveries steps down and reports what is lost', () => {
   for (const seed of [71, 72]) {
     const world = new PlainWorld(2, seed);
     const [one, two, three] = world.cluster.machines as [Machine, Machine, Machine];
@@ -61,7 +61,7 @@ test('E140 one of two independent recoveries steps down and reports what is lost
   }
 });
 
-test('E140 a second recovery from any node is rejected while the first one is reachable', () => {
+test('a second recovery from any node is rejected while the first one is reachable', () => {
   const world = new PlainWorld(1, 73);
   const [one, two, three] = world.cluster.machines as [Machine, Machine, Machine];
   for (const machine of [one, two, three]) world.cluster.crash(machine, 'power');
@@ -70,7 +70,7 @@ test('E140 a second recovery from any node is rejected while the first one is re
   expect(recoverMetaOf(world, two)).toMatch(/the meta group will have a majority.*replica \d+ on node/);
 });
 
-test('E295 a meta group that is recovered repeatedly keeps working with versions above 2^32', () => {
+test('a meta group that is recovered repeatedly keeps working with versions above 2^32', () => {
   const world = new PlainWorld(1, 74);
   const { machines } = world.cluster;
   const [one, two, three] = machines as [Machine, Machine, Machine];
@@ -88,7 +88,7 @@ test('E295 a meta group that is recovered repeatedly keeps working with versions
   expect(world.ask(['GET', 'kept'])[0]).toContain('before');
 });
 
-test('E295 a shard can be recovered after repeated recoveries of the meta group', () => {
+test('a shard can be recovered after repeated recoveries of the meta group', () => {
   const world = new PlainWorld(1, 74);
   const { machines } = world.cluster;
   const [one, ...others] = machines as [Machine, Machine, Machine];

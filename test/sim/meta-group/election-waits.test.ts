@@ -59,7 +59,7 @@ class ElectionWorld extends PlainWorld {
   }
 }
 
-test.for(CALLS)("E344 the call %s waits for the meta group's new leader", (call) => {
+test.for(CALLS)("the call %s waits for the meta group's new leader", (call) => {
   const world = new ElectionWorld();
   world.cluster.crash(world.leaderOf(META_GROUP), 'kill');
   expect(world.call(call).outcome).toBe('done');
@@ -71,7 +71,7 @@ test.for<Call>([
   ['upgrade', { action: 'status' }],
   ['place', { action: 'list', prefix: '' }],
   ['users', { action: 'list', ...USER }],
-])('E344 the read %s reaches the new leader if the old one hangs', (call) => {
+])('the read %s reaches the new leader if the old one hangs', (call) => {
   const world = new ElectionWorld();
   world.cluster.pause(world.leaderOnOtherNode());
   expect(world.call(call).outcome).toBe('done');
@@ -81,20 +81,20 @@ test.each([
   ['CONFIG', 'SET', 'maxmemory-policy', 'allkeys-lru'],
   ['ACL', 'SETUSER', 'ann', 'on'],
   ['FUNCTION', 'LOAD', LIBRARY],
-])("E344 %s %s waits for the meta group's new leader", (...command) => {
+])("%s %s waits for the meta group's new leader", (...command) => {
   const world = new ElectionWorld();
   world.cluster.crash(world.leaderOf(META_GROUP), 'kill');
   expect(world.ask(command)).toEqual([expect.stringMatching(/"(OK|lib)"/)]);
 });
 
-test('E344 a call with a deadline waits beyond limits.requestTimeoutMs', () => {
+test('a call with a deadline waits beyond limits.requestTimeoutMs', () => {
   const world = new ElectionWorld(300);
   const killed = world.killMajority();
   world.loop.schedule(world.loop.owner(), 1000, () => killed.forEach((each) => world.cluster.start(each)));
   expect(world.call(SET_RULE).outcome).toBe('done');
 });
 
-test('E344 a call that finds no leader fails before its deadline, and has no effect later', () => {
+test('a call that finds no leader fails before its deadline, and has no effect later', () => {
   const world = new ElectionWorld();
   const killed = world.killMajority();
   expect(world.call(SET_RULE, 1000).outcome).toMatch(/^SHARD_LEADER_UNKNOWN/);
@@ -104,7 +104,7 @@ test('E344 a call that finds no leader fails before its deadline, and has no eff
   expect(world.checkers.truth.state?.settings.map(({ name }) => name)).not.toContain('rule:jobs*');
 });
 
-test("E344 a call doesn't wait for a lost quorum", () => {
+test("a call doesn't wait for a lost quorum", () => {
   const world = new ElectionWorld();
   world.killMajority();
   const lost = /^SHARD_LEADER_UNKNOWN: .* quorum/;
@@ -124,7 +124,7 @@ test("the call that diagnoses a cluster doesn't wait for an election", () => {
   expect(tookMs).toBeLessThan(50);
 });
 
-test('E129 CONFIG SET reports an unknown outcome if the leader fails after it has received the change', () => {
+test('CONFIG SET reports an unknown outcome if the leader fails after it has received the change', () => {
   const replies = [1, 2, 3, 4, 5, 6].map((killedAfterMs) => {
     const world = new ElectionWorld();
     const leader = world.leaderOnOtherNode();

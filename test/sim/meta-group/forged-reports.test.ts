@@ -61,7 +61,7 @@ class ForgedReports extends PlainWorld {
   }
 }
 
-test('E130 node-to-node requests are rejected on the client port', () => {
+test('node-to-node requests are rejected on the client port', () => {
   const world = new ForgedReports(151);
   const { configurationVersion, highestId } = world.members;
   const none = { configurationVersion: configurationVersion + 1, highestId, replicas: [] };
@@ -71,7 +71,7 @@ test('E130 node-to-node requests are rejected on the client port', () => {
   expect(world.cluster.failure).toBeNull();
 });
 
-test('E131 the meta group rejects a report that no leader could have sent', () => {
+test('the meta group rejects a report that no leader could have sent', () => {
   const world = new ForgedReports(152);
   const { configurationVersion, highestId, replicas } = world.members;
   const next = { configurationVersion: configurationVersion + 1, highestId, replicas };
@@ -95,7 +95,7 @@ test('E131 the meta group rejects a report that no leader could have sent', () =
   expect(world.cluster.failure).toBeNull();
 });
 
-test('E132 the map alone cannot cause the deletion of a replica that is still a member of its group', () => {
+test('the map alone cannot cause the deletion of a replica that is still a member of its group', () => {
   const world = new ForgedReports(153);
   const { configurationVersion, highestId, replicas } = world.members;
   const one = { configurationVersion: configurationVersion + 1, highestId, replicas: replicas.slice(0, 1) };

@@ -7,7 +7,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 
 const RESTARTS = 12;
 
-test('E144 members that are gone and hold no replicas are forgotten, and rejoin as new nodes if they return', () => {
+test('members that are gone and hold no replicas are forgotten, and rejoin as new nodes if they return', () => {
   const world = new PlainWorld(1, 91);
   const { cluster } = world;
   const first = cluster.add();

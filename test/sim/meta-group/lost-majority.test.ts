@@ -37,7 +37,7 @@ class LostWorld extends PlainWorld {
   }
 }
 
-test('E124 a shard that lost its majority is recovered from the remaining replica and gets new replicas', () => {
+test('a shard that lost its majority is recovered from the remaining replica and gets new replicas', () => {
   const world = new PlainWorld(1, 21, { nodes: 5 });
   const keys = Array.from({ length: 50 }, (_, i) => `k${i}`);
   world.ask(...keys.map((key) => ['SET', key, `value of ${key}`]));
@@ -67,7 +67,7 @@ test('E124 a shard that lost its majority is recovered from the remaining replic
   expect(world.shard(1).replicas.every(({ replica }) => replica > 1000)).toBe(true);
 });
 
-test('E124 a shard is recovered exactly once, even if its node or the coordinator dies during recovery', () => {
+test('a shard is recovered exactly once, even if its node or the coordinator dies during recovery', () => {
   for (const [i, afterMs] of [2, 8, 20, 60].entries()) {
     const world = new LostWorld(30 + i);
     const request = { action: 'recover', group: 1, replica: world.left.replica } as const;
@@ -89,7 +89,7 @@ test('E124 a shard is recovered exactly once, even if its node or the coordinato
   }
 });
 
-test('E124 old replicas that return are notified of their removal, and rejoin as new replicas', () => {
+test('old replicas that return are notified of their removal, and rejoin as new replicas', () => {
   const world = new LostWorld(40);
   expect(world.recover()).toMatchObject({ plan: { kind: 'recover' } });
   world.until('led again', 20_000, () => (world.cluster.leaders(1).length === 1 ? null : 'nobody leads'));
@@ -105,7 +105,7 @@ test('E124 old replicas that return are notified of their removal, and rejoin as
   expect(world.ask(['GET', 'kept'])[0]).toContain('after');
 });
 
-test('E124 a cluster with one remaining node is recovered, meta group first, and accepts new nodes', () => {
+test('a cluster with one remaining node is recovered, meta group first, and accepts new nodes', () => {
   const world = new PlainWorld(2, 50);
   world.ask(['SET', 'kept', 'before'], ['SET', 'another', 'too']);
   world.run(1_000);
@@ -138,7 +138,7 @@ test('E124 a cluster with one remaining node is recovered, meta group first, and
   expect(world.ask(['GET', 'kept'], ['GET', 'another']).join()).toMatch(/before.*too/);
 });
 
-test('E124 a shard whose replicas are all suspect is recovered from the checkpoint and log of one replica', () => {
+test('a shard whose replicas are all suspect is recovered from the checkpoint and log of one replica', () => {
   const world = new PlainWorld(1, 60);
   world.run(1_000);
   const { replicas } = world.shard(1);

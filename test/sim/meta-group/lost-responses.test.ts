@@ -44,7 +44,7 @@ function follower(world: PlainWorld): Machine {
   return world.cluster.machines.find((machine) => machine !== leader) as Machine;
 }
 
-test('E129 a change whose response was lost with the meta group leader is never reported as definitely not applied', () => {
+test('a change whose response was lost with the meta group leader is never reported as definitely not applied', () => {
   const world = new PlainWorld(1, 150);
   const administrator = new Administrator(world);
   const codes = new Set<ErrorReason | null>();
@@ -69,7 +69,7 @@ test('E129 a change whose response was lost with the meta group leader is never 
   expect(world.cluster.failure).toBeNull();
 });
 
-test('E129 a change whose response was lost in the network is never reported as definitely not applied', () => {
+test('a change whose response was lost in the network is never reported as definitely not applied', () => {
   const world = new PlainWorld(1, 151, { network: { controlLossChance: 0.2 } });
   const administrator = new Administrator(world);
   const outcomes = new Set<string>();

@@ -49,7 +49,7 @@ test('a node that was removed while it was down is rejected ten years later', ()
 });
 
 test.for(['is down', 'was removed too'])(
-  'E250 a removed node is rejected even if the leader in its stored hints %s',
+  'a removed node is rejected even if the leader in its stored hints %s',
   (fate) => {
     const world = new LongLivedWorld(2, 32, { nodes: 5 });
     const absent = world.machineOf(5);
@@ -67,7 +67,7 @@ test.for(['is down', 'was removed too'])(
   },
 );
 
-test('E278 a node that was removed during a partition learns of it through --join, even if all its peers were replaced', () => {
+test('a node that was removed during a partition learns of it through --join, even if all its peers were replaced', () => {
   const world = new LongLivedWorld(1, 33, { nodes: 4 });
   const absent = world.machineOf(4);
   const peers = [1, 2, 3].map((node) => world.machineOf(node));

@@ -27,6 +27,6 @@ function move(isBystanderDead: boolean): number {
   });
 }
 
-test('E141 a permanently dead node delays one move, but no later ones', () => {
+test('a permanently dead node delays one move, but no later ones', () => {
   expect(move(true)).toBeLessThan(move(false) + 2_000);
 });

@@ -31,21 +31,21 @@ function repeated(times: number, ...items: number[]): number[] {
   return Array.from({ length: times }, () => items).flat();
 }
 
-test('E86 repeated outages shorter than `repair.afterMs` cause no moves', () => {
+test('repeated outages shorter than `repair.afterMs` cause no moves', () => {
   const { world, moves } = flap(repeated(5, 500, 2_500, REPAIR_AFTER_MS - 100), 2_000);
   expect(moves).toBe(0);
   world.run(15_000);
   expect(world.checkers.truth.state?.plans).toEqual([]);
 });
 
-test('E86 a node that flaps around `repair.afterMs` loses each replica once, and gets none until it has been stable for a while', () => {
+test('a node that flaps around `repair.afterMs` loses each replica once, and gets none until it has been stable for a while', () => {
   // The failure is detected after a few seconds, and the repair delay starts then.
   const { held, moves } = flap(repeated(3, 6_000, 9_000, 12_000, 15_000), 4_000);
   expect(moves).toBeGreaterThan(0);
   expect(moves).toBeLessThanOrEqual(held);
 });
 
-test('E86 a node that stays up long enough to get replicas each time gets none after the second repair within an hour', () => {
+test('a node that stays up long enough to get replicas each time gets none after the second repair within an hour', () => {
   const { world, held, moves } = flap(repeated(5, 16_000), 20_000);
   const kinds = world.checkers.truth.state?.plans.map(({ kind }) => kind);
   expect(kinds).toEqual(['repair', 'rebalance', 'repair']);

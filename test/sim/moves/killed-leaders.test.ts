@@ -45,7 +45,7 @@ function expectMoved(world: PlainWorld, id: number, { from, to }: Ends, step: st
   expect([step, ...found]).toEqual([step, 'done', true, false]);
 }
 
-test('E120 if the coordinator is killed in any phase of a move, its successor finishes the move without data loss', () => {
+test('if the coordinator is killed in any phase of a move, its successor finishes the move without data loss', () => {
   for (const stage of STAGES) {
     const world = new PlainWorld(SHARDS, 38, { nodes: 4 });
     const keys = fill(world);
@@ -60,7 +60,7 @@ test('E120 if the coordinator is killed in any phase of a move, its successor fi
   }
 });
 
-test('E120 if the coordinator is killed in any phase of a node removal, the node is removed without data loss', () => {
+test('if the coordinator is killed in any phase of a node removal, the node is removed without data loss', () => {
   for (const stage of STAGES) {
     const world = new PlainWorld(SHARDS, 39, { nodes: 4 });
     const keys = fill(world);
@@ -99,7 +99,7 @@ function leadingRaft(world: PlainWorld): Raft {
   );
 }
 
-test('E120 if the shard leader is killed at any step of the joint change, its successor finishes it without data loss', () => {
+test('if the shard leader is killed at any step of the joint change, its successor finishes it without data loss', () => {
   for (const [step, isThere] of JOINT_STEPS) {
     const world = new PlainWorld(SHARDS, 42, { nodes: 4 });
     const keys = fill(world);

@@ -24,7 +24,7 @@ import {
 } from '../worlds/witnessed-moves.js';
 import type { Machine } from '../world/cluster.js';
 
-test('E10 E72 E73 E74 a source that is paused during its cut-over acknowledges no write and serves no stale read afterward', () => {
+test('a source that is paused during its cut-over acknowledges no write and serves no stale read afterward', () => {
   for (const phase of ['catching_up', 'switching', 'cleaning']) {
     const world = new PlainWorld(SHARDS, 31, { nodes: 4 });
     const ends = endsOf(world);
@@ -94,7 +94,7 @@ function abortIn(world: PlainWorld, { phase, isReady }: Abort, id: number, ends:
   expect(met).toBe(phase);
 }
 
-test('E75 E76 a move that is aborted in any phase either leaves the source intact and the target empty, or finishes as planned', () => {
+test('a move that is aborted in any phase either leaves the source intact and the target empty, or finishes as planned', () => {
   for (const abort of ABORTS) {
     const world = new PlainWorld(SHARDS, 32, { nodes: 4 });
     const keys = fill(world);
@@ -118,7 +118,7 @@ test('E75 E76 a move that is aborted in any phase either leaves the source intac
   }
 });
 
-test('E76 a target with a full disk fails the move with its own error message, and the source keeps serving', () => {
+test('a target with a full disk fails the move with its own error message, and the source keeps serving', () => {
   const world = new PlainWorld(SHARDS, 36, { nodes: 4 });
   const keys = fill(world);
   world.set('rebalance', 'manual');
@@ -155,7 +155,7 @@ function transferTargetOf({ rafts }: Machine): number {
   return raft?.configuration.homes.find(({ replica }) => replica === heir)?.node ?? 0;
 }
 
-test('E79 if the transfer target dies while writes are paused, writes resume within 2 s and the move continues', () => {
+test('if the transfer target dies while writes are paused, writes resume within 2 s and the move continues', () => {
   // The target either hasn't been notified yet, or is already the leader.
   for (const isLate of [false, true]) {
     const world = new PlainWorld(SHARDS, 33, { nodes: 4 });
@@ -182,7 +182,7 @@ test('E79 if the transfer target dies while writes are paused, writes resume wit
   }
 });
 
-test('E79 a shard that loses both transfer targets serves again once they are back, and the move finishes', () => {
+test('a shard that loses both transfer targets serves again once they are back, and the move finishes', () => {
   const world = new PlainWorld(SHARDS, 33, { nodes: 4 });
   const ends = endsOf(world);
   const witnesses = new Witnesses(world);
@@ -199,7 +199,7 @@ test('E79 a shard that loses both transfer targets serves again once they are ba
   witnesses.check(50);
 });
 
-test('E80 a shard moves away and back under load, over a network that duplicates and delays messages', () => {
+test('a shard moves away and back under load, over a network that duplicates and delays messages', () => {
   const network = { duplicate: 0.2, reorder: 0.2, delayMs: [0.1, 8] as const };
   const world = new PlainWorld(SHARDS, 34, { nodes: 4, network });
   const ends = endsOf(world);
@@ -223,7 +223,7 @@ function statesOf(world: PlainWorld): unknown[] {
   });
 }
 
-test('E81 replaying all messages and orders of a move, during and after the move back, changes nothing', () => {
+test('replaying all messages and orders of a move, during and after the move back, changes nothing', () => {
   for (const isFromLeader of [true, false]) {
     const world = new PlainWorld(SHARDS, 37, { nodes: 4 });
     const ends = endsOf(world, isFromLeader);
@@ -256,7 +256,7 @@ test('E81 replaying all messages and orders of a move, during and after the move
   }
 });
 
-test('E83 a node that missed a shard move routes its clients correctly right away, and gets the newer map', () => {
+test('a node that missed a shard move routes its clients correctly right away, and gets the newer map', () => {
   const world = new PlainWorld(SHARDS, 41, { nodes: 5 });
   world.run(15_000);
   const { from, to } = endsOf(world);

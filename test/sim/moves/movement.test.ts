@@ -103,7 +103,7 @@ test('a shard is moved manually, and impossible moves are rejected with specific
   world.checkWriters();
 });
 
-test('E120 the coordinator is killed repeatedly, and each successor resumes all earlier plans until they finish', () => {
+test('the coordinator is killed repeatedly, and each successor resumes all earlier plans until they finish', () => {
   const world = new PlainWorld(SHARDS, 10, { nodes: 5 });
   expect(world.manage({ action: 'remove', node: 5 })).toMatchObject({ plan: { state: 'running' } });
   for (let i = 0; i < 8; i++) {

@@ -13,7 +13,7 @@ function isBack(world: PlainWorld): string | null {
   return world.cluster.ready ? null : 'not ready';
 }
 
-test('E118 a single-node cluster that is killed recovers automatically with all its data', () => {
+test('a single-node cluster that is killed recovers automatically with all its data', () => {
   const world = new PlainWorld(SHARDS, 51, { nodes: 1 });
   const keys = new ShardKeys(world, KEYS, 100);
   const [only] = world.cluster.machines;
@@ -31,7 +31,7 @@ test('E118 a single-node cluster that is killed recovers automatically with all 
   expect(world.cluster.failure).toBeNull();
 });
 
-test('E118 a two-node cluster survives the temporary loss of either node', () => {
+test('a two-node cluster survives the temporary loss of either node', () => {
   const world = new PlainWorld(SHARDS, 52, { nodes: 2 });
   world.run(15_000);
   for (const lost of world.cluster.machines) {

@@ -25,7 +25,7 @@ function keysOf(count: number): string[] {
   return keys;
 }
 
-test('E20 as leadership rotates through the nodes, no write is rejected, applied twice or delayed for long', () => {
+test('as leadership rotates through the nodes, no write is rejected, applied twice or delayed for long', () => {
   const world = new PlainWorld(SHARDS, 20, { network: { delayMs: [0.1, 0.3] } });
   const { cluster } = world;
   world.run(BALANCED_MS);

@@ -38,7 +38,7 @@ test.each([
   ['one shard', []],
   ['several shards', ['wait', 'meta', 'events']],
 ])(
-  'E336 a pipeline of scripts with declared keys in %s waits for its undeclared keys, and stays in order',
+  'a pipeline of scripts with declared keys in %s waits for its undeclared keys, and stays in order',
   async (_, more) => {
     const world = new BackupWorld(4, 1);
     for (const queue of ['bull:a:', 'bull:b:']) {
@@ -61,7 +61,7 @@ test.each([
   },
 );
 
-test('E336 a script that a later command has overtaken is not run after it', () => {
+test('a script that a later command has overtaken is not run after it', () => {
   const world = new BackupWorld(4, 2);
   const increment = (key: string): string[] => ['EVAL', INCREMENT, '1', '{a}', key];
   world.ask(...range(TRIALS, () => increment('{a}')));
@@ -70,14 +70,14 @@ test('E336 a script that a later command has overtaken is not run after it', () 
   expect(numbersOf(world.ask(increment('{b}'), increment('{c}')))).toEqual([11, 1]);
 });
 
-test('E336 a command for another shard waits for a script whose keys are being placed', () => {
+test('a command for another shard waits for a script whose keys are being placed', () => {
   const world = new BackupWorld(4, 2);
   const increment = (key: string): string[] => ['EVAL', INCREMENT, '1', '{a}', key];
   world.ask(...range(TRIALS, () => increment('{a}')));
   expect(numbersOf(world.ask(increment('{b}'), ['INCRBY', '{b}', '10']))).toEqual([1, 11]);
 });
 
-test("E336 that also holds if the later command's key isn't in the script's link", () => {
+test("that also holds if the later command's key isn't in the script's link", () => {
   const world = new BackupWorld(4, 2);
   const script = "redis.call('INCR', ARGV[1]) return redis.call('INCR', ARGV[2])";
   const increment = (...keys: string[]): string[] => ['EVAL', script, '1', '{a}', ...keys];
@@ -87,7 +87,7 @@ test("E336 that also holds if the later command's key isn't in the script's link
   expect(world.number('INCR', '{c}')).toBe(11);
 });
 
-test('E336 queues that start together on 16 shards are placed within a second, while their clients compete for locks', () => {
+test('queues that start together on 16 shards are placed within a second, while their clients compete for locks', () => {
   const world = new BackupWorld(16, 11, undefined, { requestTimeoutMs: 1000 });
   const clients = range(8, (queue) => {
     world.run(15);
@@ -99,7 +99,7 @@ test('E336 queues that start together on 16 shards are placed within a second, w
   expect(placed(world)).toHaveLength(8);
 });
 
-test('E336 every way to use an undeclared key works', () => {
+test('every way to use an undeclared key works', () => {
   const world = new BackupWorld(4, 3);
   const exists = "return redis.pcall('EXISTS', unpack(ARGV))";
   expect(world.number('EVAL_RO', exists, '1', 'read:0', ...world.fill('read:', 20))).toBe(20);
@@ -120,7 +120,7 @@ test('E336 every way to use an undeclared key works', () => {
   expect(placed(world).join()).not.toContain('database');
 });
 
-test('E380 a script that keeps using new names gets them placed, and then its database', () => {
+test('a script that keeps using new names gets them placed, and then its database', () => {
   const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
   const addJobs = (count: number) => numbersOf(world.ask(...range(count, () => addJob('job'))));
   expect(addJobs(20)).toEqual(range(20, (i) => i + 1));
@@ -130,7 +130,7 @@ test('E380 a script that keeps using new names gets them placed, and then its da
 });
 
 test.each([1, 4])(
-  'E380 a script with a prefix for each user gets their common prefix (%i shards)',
+  'a script with a prefix for each user gets their common prefix (%i shards)',
   async (shards) => {
     const world = new BackupWorld(shards, 3, undefined, { nodes: 1 });
     const users = 3 * SHARED_PLACEMENTS_MAX;
@@ -141,7 +141,7 @@ test.each([1, 4])(
   },
 );
 
-test('E381 SWAPDB still works after one of its databases was placed automatically', () => {
+test('SWAPDB still works after one of its databases was placed automatically', () => {
   const world = new BackupWorld(4, 3);
   const keys = range(20, (i) => `a:${i}`);
   world.ask(
@@ -156,7 +156,7 @@ test('E381 SWAPDB still works after one of its databases was placed automaticall
   expect(numbersOf(replies.slice(-2))).toEqual([20, 20]);
 });
 
-test.each([1, 2])('E386 concurrent swaps that share a database run in one order (seed %i)', (seed) => {
+test.each([1, 2])('concurrent swaps that share a database run in one order (seed %i)', (seed) => {
   const world = new BackupWorld(8, seed);
   const keys = range(40, (i) => `k${i}`);
   const databases = range(4, String);
@@ -185,7 +185,7 @@ test('a blocked client gets the element that SWAPDB brings, before a command tha
   }
 });
 
-test('E383 a transaction with a command on all keys runs after its placement', () => {
+test('a transaction with a command on all keys runs after its placement', () => {
   const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
   const machine = world.machineOf(1);
   const cases = [
@@ -209,7 +209,7 @@ test('E383 a transaction with a command on all keys runs after its placement', (
   }
 });
 
-test('E393 MOVE and COPY leave and enter a placed database, but not from a script', () => {
+test('MOVE and COPY leave and enter a placed database, but not from a script', () => {
   const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
   world.number('EVAL', "return redis.call('DBSIZE')", '0');
   const scripts = SPREAD_KEYS.map((key) => {
@@ -222,7 +222,7 @@ test('E393 MOVE and COPY leave and enter a placed database, but not from a scrip
   expect(placed(world)).toEqual(['database 0']);
 });
 
-test('E393 a script with keys in several shards gets CROSSSLOT for MOVE and COPY ... DB, and places nothing', () => {
+test('a script with keys in several shards gets CROSSSLOT for MOVE and COPY ... DB, and places nothing', () => {
   const world = new BackupWorld(4, 3, undefined, { nodes: 1 });
   world.ask(...SPREAD_KEYS.map((key) => ['SET', key, '1']));
   for (const call of ["'MOVE', KEYS[1], 1", "'COPY', KEYS[1], KEYS[2], 'DB', 1"]) {
@@ -241,7 +241,7 @@ test('only a real hash tag ends a prefix', () => {
   expect(placed(world)).toEqual(['a}b:', 'c{}d:', 'e}{a}', 'e}{b}'].map((prefix) => `prefix ${prefix}`));
 });
 
-test('E396 SWAPDB swaps in all shards or in none if its node crashes', () => {
+test('SWAPDB swaps in all shards or in none if its node crashes', () => {
   const world = new BackupWorld(4, 3);
   const machine = world.machineOf(2);
   const outcomes = [0, 1, 2, 4, 6, 9, 50].map((ms) => {
@@ -263,7 +263,7 @@ test('E396 SWAPDB swaps in all shards or in none if its node crashes', () => {
   expect(new Set(outcomes)).toEqual(new Set(['20 OK 0', '0 OK 20']));
 });
 
-test('E384 many large keys are moved together by their prefix, or the error names the command that does it', async () => {
+test('many large keys are moved together by their prefix, or the error names the command that does it', async () => {
   const world = new BackupWorld(8, 4, undefined, { nodes: 1 });
   const deleteAll = (prefix: string): string[] => {
     const keys = range(24, (i) => prefix + i);
@@ -278,7 +278,7 @@ test('E384 many large keys are moved together by their prefix, or the error name
   expect(world.number(...request)).toBe(24);
 });
 
-test('E337 keys that are too large to copy for each request are moved together', async () => {
+test('keys that are too large to copy for each request are moved together', async () => {
   const world = new BackupWorld(2, 4, undefined, { nodes: 1 });
   for (const key of ['a', 'b']) world.ask(...range(17, () => ['RPUSH', key, 'x'.repeat(2 ** 20)]));
   expect(
@@ -291,7 +291,7 @@ test('E337 keys that are too large to copy for each request are moved together',
   expect(placed(world)).toEqual(['key b']);
 });
 
-test('E337 a large RENAME or SUNIONSTORE places its keys by name, and leaves the rest of their prefix alone', () => {
+test('a large RENAME or SUNIONSTORE places its keys by name, and leaves the rest of their prefix alone', () => {
   const world = new BackupWorld(8, 4, undefined, { nodes: 1 });
   for (const key of ['set:a', 'set:b'])
     world.ask(...range(17, (i) => ['SADD', key, String(i).padEnd(2 ** 20, 'x')]));
@@ -301,25 +301,22 @@ test('E337 a large RENAME or SUNIONSTORE places its keys by name, and leaves the
   expect(placed(world)).toEqual(['a', 'b', 'new', 'live'].map((name) => `key set:${name}`));
 });
 
-test.each(['the balancer', 'an operator'])(
-  'E229 keys are placed before %s splits their shard',
-  async (who) => {
-    const world = new BackupWorld(1, 5);
-    world.ask(addJob('bull:q:'), ['MULTI'], ['INCR', 'account:1'], ['DECR', 'account:2'], ['EXEC']);
-    world.set('internal.loadWindowMs', '3000');
-    world.fill('k', 300, 4000);
-    world.run(5000);
-    expect(placed(world)).toEqual([]);
-    if (who === 'an operator') await world.json('shard split 1');
-    else world.set('shards.splitBytes', '1mb');
-    world.stepUntil('split', 30_000, () => plansOf(world).includes('split done'));
-    expect(placed(world)).toEqual(['prefix bull:q:']);
-    expect(numbersOf(world.ask(...range(9, () => addJob('bull:q:'))))).toEqual(range(9, (i) => i + 2));
-    expect(plansOf(world)).toEqual(['split done']);
-  },
-);
+test.each(['the balancer', 'an operator'])('keys are placed before %s splits their shard', async (who) => {
+  const world = new BackupWorld(1, 5);
+  world.ask(addJob('bull:q:'), ['MULTI'], ['INCR', 'account:1'], ['DECR', 'account:2'], ['EXEC']);
+  world.set('internal.loadWindowMs', '3000');
+  world.fill('k', 300, 4000);
+  world.run(5000);
+  expect(placed(world)).toEqual([]);
+  if (who === 'an operator') await world.json('shard split 1');
+  else world.set('shards.splitBytes', '1mb');
+  world.stepUntil('split', 30_000, () => plansOf(world).includes('split done'));
+  expect(placed(world)).toEqual(['prefix bull:q:']);
+  expect(numbersOf(world.ask(...range(9, () => addJob('bull:q:'))))).toEqual(range(9, (i) => i + 2));
+  expect(plansOf(world)).toEqual(['split done']);
+});
 
-test("E336 an automatic split yields to a waiting request, and an operator's split makes it fail at its deadline", () => {
+test("an automatic split yields to a waiting request, and an operator's split makes it fail at its deadline", () => {
   const world = new BackupWorld(2, 6, undefined, { requestTimeoutMs: 5000 });
   const jobs = (queue: string): string => world.ask(addJob(queue, 'a', 'b', 'c', 'd')).join();
   const isCopying = (): boolean => openSlotMigration(stateOf(world))?.slotMigration.phase === 'copying';
@@ -347,7 +344,7 @@ test("E336 an automatic split yields to a waiting request, and an operator's spl
   expect(plansOf(world).slice(2)).toEqual(['split aborted', 'place done', 'split running']);
 });
 
-test.each([0, 25, 40, 60])('E336 a waiting script runs once if the coordinator crashes after %i ms', (ms) => {
+test.each([0, 25, 40, 60])('a waiting script runs once if the coordinator crashes after %i ms', (ms) => {
   const world = new BackupWorld(4, 7, undefined, { requestTimeoutMs: 9000 });
   world.cluster.transfer(world.leaderOf(META_GROUP), META_GROUP, 2);
   world.run(200);
@@ -355,7 +352,7 @@ test.each([0, 25, 40, 60])('E336 a waiting script runs once if the coordinator c
   expect(numbersOf(world.ask(...range(9, () => addJob('q:'))))).toEqual(range(9, (i) => i + 1));
 });
 
-test("E338 a user gets an error that names the cause instead of moving another user's keys", () => {
+test("a user gets an error that names the cause instead of moving another user's keys", () => {
   const world = new BackupWorld(4, 8);
   world.ask(['ACL', 'SETUSER', 'tenant', 'on', '>a-long-password', '+@all', '~own:*', '%R~*']);
   const asTenant = (...commands: string[][]) =>
@@ -391,7 +388,7 @@ test('a placement is removed once no script has needed it for three days', () =>
 });
 
 test(
-  "E336 the SDK's scripts wait too, and the SDK finds a placed key",
+  "the SDK's scripts wait too, and the SDK finds a placed key",
   playing(async (cache) => {
     const add = (): Promise<unknown> => cache.eval(ADD_JOB, { keys: ['id'], args: ['job:'] });
     expect(new Set(await Promise.all(range(30, add)))).toEqual(new Set(range(30, (i) => i + 1)));
@@ -403,7 +400,7 @@ test(
 );
 
 test(
-  "E336 the SDK's concurrent scripts stay in order, and its scripts without keys reach placed keys",
+  "the SDK's concurrent scripts stay in order, and its scripts without keys reach placed keys",
   playing(
     async (cache, world) => {
       const add = "redis.call('SET', ARGV[1], 1) return redis.call('INCR', KEYS[1])";
@@ -418,7 +415,7 @@ test(
   ),
 );
 
-test("E338 a placement that would evict much of a node's cache is refused", () => {
+test("a placement that would evict much of a node's cache is refused", () => {
   const world = new BackupWorld(2, 11, undefined, { nodes: 1 });
   world.set('eviction.policy', 'lru');
   world.set('memory.max', '4mb');
@@ -429,7 +426,7 @@ test("E338 a placement that would evict much of a node's cache is refused", () =
   expect([reply, world.number('DBSIZE')]).toEqual([expect.stringContaining("nodes' memory"), 300]);
 });
 
-test("E338 a user can't cause one slot migration after another", () => {
+test("a user can't cause one slot migration after another", () => {
   const world = new BackupWorld(2, 12, undefined, { nodes: 1 });
   world.ask(['ACL', 'SETUSER', 'tenant', 'on', '>a-long-password', '+@all', '~t:*']);
   const list = (prefix: string): string[] => [

@@ -76,7 +76,7 @@ class BlockingWorld extends PlainWorld {
   }
 }
 
-test('E209 clients on three nodes are served in the order in which they blocked, even after a leader change', () => {
+test('clients on three nodes are served in the order in which they blocked, even after a leader change', () => {
   const world = new BlockingWorld(1, 1, { nodes: 4 });
   const leader = world.leaderOf(1);
   const others = world.cluster.machines.filter((machine) => machine !== leader);
@@ -313,7 +313,7 @@ test.each([
   expect(Math.min(...served)).toBeGreaterThan(10);
 });
 
-test('E208 a push at any moment after the command is sent serves the client', () => {
+test('a push at any moment after the command is sent serves the client', () => {
   const world = new BlockingWorld(1, 3);
   const [leader, follower] = world.roles;
   const producer = new Client(world, leader);
@@ -325,7 +325,7 @@ test('E208 a push at any moment after the command is sent serves the client', ()
   }
 });
 
-test('E208 a client is served while its node has no link to the leader, and so gets no wake-up', () => {
+test('a client is served while its node has no link to the leader, and so gets no wake-up', () => {
   const world = new BlockingWorld(1, 4);
   const [leader, follower] = world.roles;
   const client = world.block(follower, 'BRPOP q 0');
@@ -373,7 +373,7 @@ test('without a quorum, clients get nil rather than an error at their timeouts, 
   ]);
 });
 
-test('E207 an attempt whose response is delayed past the timeout still delivers its element', () => {
+test('an attempt whose response is delayed past the timeout still delivers its element', () => {
   const world = new BlockingWorld(1, 7);
   const [leader, follower, third] = world.roles;
   const client = world.block(follower, 'BRPOPLPUSH q active 0.3');
@@ -387,7 +387,7 @@ test('E207 an attempt whose response is delayed past the timeout still delivers 
   expect(world.reply(client, 10_000)).toBe('job');
 });
 
-test('E204 a client that disconnects while parked or during an attempt consumes nothing', () => {
+test('a client that disconnects while parked or during an attempt consumes nothing', () => {
   const world = new BlockingWorld(1, 8);
   const [leader, follower] = world.roles;
   const producer = new Client(world, leader);
@@ -403,7 +403,7 @@ test('E204 a client that disconnects while parked or during an attempt consumes 
   expect(world.reply(next, 500)).toBe('[q job]');
 });
 
-test('E212 XREAD with $ returns an entry that is added during an election, and so does XREADGROUP', () => {
+test('XREAD with $ returns an entry that is added during an election, and so does XREADGROUP', () => {
   const world = new BlockingWorld(1, 13);
   const [leader, follower, third] = world.roles;
   world.call(leader, 'XADD s 1-0 old v');
@@ -426,7 +426,7 @@ test.each([1, 3])('a blocked XREAD of streams in %i shards returns a whole trans
   expect(world.reply(reader, 1000)).toBe('[[a [[1-0 [f v]]]] [c [[1-0 [f v]]]]]');
 });
 
-test('E213 a pop on keys of several shards takes exactly one element, from the first key that has one', () => {
+test('a pop on keys of several shards takes exactly one element, from the first key that has one', () => {
   const world = new BlockingWorld(3, 9);
   const [first, second] = world.machines;
   const client = world.block(first, 'BRPOP a b c 0');
@@ -493,7 +493,7 @@ test('CLIENT UNBLOCK, LIST and KILL reach a blocked client on another node', () 
   expect(world.call(second, 'LLEN q')).toBe('1');
 });
 
-test('E215 10,000 idle clients write nothing and let their group quiesce, and their node shuts down within seconds', () => {
+test('10,000 idle clients write nothing and let their group quiesce, and their node shuts down within seconds', () => {
   const world = new BlockingWorld(1, 12);
   world.run(12_000);
   const [leader, follower] = world.roles;

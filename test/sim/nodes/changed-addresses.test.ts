@@ -49,7 +49,7 @@ function expectWhole(world: PlainWorld): void {
   expect(cluster.failure).toBeNull();
 }
 
-test('E153 all nodes restart at new addresses, each with one seed', () => {
+test('all nodes restart at new addresses, each with one seed', () => {
   for (const nodes of [3, 5]) {
     const world = new PlainWorld(SHARDS, 70 + nodes, { nodes });
     const { machines } = world.cluster;
@@ -58,27 +58,27 @@ test('E153 all nodes restart at new addresses, each with one seed', () => {
   }
 });
 
-test('E153 all nodes but one restart at new addresses, without seeds', () => {
+test('all nodes but one restart at new addresses, without seeds', () => {
   const world = new PlainWorld(SHARDS, 76, { nodes: 5 });
   restartElsewhere(world, (machine) => (machine.index === 3 ? null : fresh(machine)));
   expectWhole(world);
 });
 
-test('E154 nodes restart at each other’s addresses, without seeds', () => {
+test('nodes restart at each other’s addresses, without seeds', () => {
   const world = new PlainWorld(SHARDS, 77);
   const before = world.cluster.machines.map(({ settings }) => settings);
   restartElsewhere(world, ({ index }) => before[(index + 1) % before.length] ?? null);
   expectWhole(world);
 });
 
-test('E154 the nodes of a two-node cluster swap addresses', () => {
+test('the nodes of a two-node cluster swap addresses', () => {
   const world = new PlainWorld(SHARDS, 79, { nodes: 2 });
   const before = world.cluster.machines.map(({ settings }) => settings);
   restartElsewhere(world, ({ index }) => before[1 - index] ?? null);
   expectWhole(world);
 });
 
-test('E155 one node restarts at a new address while the others run, without seeds', () => {
+test('one node restarts at a new address while the others run, without seeds', () => {
   const world = new PlainWorld(SHARDS, 78);
   const { cluster } = world;
   const machine = world.leaderOf(0);

@@ -22,7 +22,7 @@ function timeWithout(apartMs: number, end: (world: PlainWorld) => void): number 
   return world.until('led again', 60_000, () => isLed(world));
 }
 
-test('E148 when the node with the median clock exits, its groups elect leaders as fast as with synchronized clocks', () => {
+test('when the node with the median clock exits, its groups elect leaders as fast as with synchronized clocks', () => {
   const end = (world: PlainWorld): void => {
     const [, middle] = world.cluster.machines;
     if (middle !== undefined) world.cluster.crash(middle, 'kill');
@@ -31,7 +31,7 @@ test('E148 when the node with the median clock exits, its groups elect leaders a
   expect(timeWithout(APART_MS, end)).toBeLessThanOrEqual(equalMs + 300);
 });
 
-test('E148 when the node with the median clock becomes unreachable, its groups elect leaders within seconds', () => {
+test('when the node with the median clock becomes unreachable, its groups elect leaders within seconds', () => {
   const world = new PlainWorld(4, 5);
   const { cluster, network } = world;
   cluster.machines.forEach((machine, i) => (machine.clock.wallOffsetMs = i * APART_MS));
@@ -44,7 +44,7 @@ test('E148 when the node with the median clock becomes unreachable, its groups e
   expect(world.until('led again', 60_000, () => (isLedByOthers() ? null : 'not led'))).toBeLessThan(5000);
 });
 
-test('E148 with five widely skewed clocks, groups without a replica near the median still elect a leader', () => {
+test('with five widely skewed clocks, groups without a replica near the median still elect a leader', () => {
   const world = new PlainWorld(4, 5, { nodes: 5 });
   const { cluster } = world;
   cluster.machines.forEach((machine, i) => (machine.clock.wallOffsetMs = i * APART_MS));

@@ -9,7 +9,7 @@ const DAY_MS = 86_400_000;
 const KEY = 'k';
 
 test.each([DAY_MS, -DAY_MS])(
-  'E127 absolute times refer to the wall clock, even after all clocks were off by %d ms',
+  'absolute times refer to the wall clock, even after all clocks were off by %d ms',
   (offMs) => {
     const world = new PlainWorld(2, 9);
     const { cluster } = world;
@@ -41,7 +41,7 @@ test.each([DAY_MS, -DAY_MS])(
   },
 );
 
-test('E127 a leader that reaches only one other node does not assume that the clocks of silent nodes are correct', () => {
+test('a leader that reaches only one other node does not assume that the clocks of silent nodes are correct', () => {
   const HOUR_MS = 3_600_000;
   const world = new PlainWorld(5, 9, { nodes: 5 });
   const { cluster, network } = world;
@@ -98,7 +98,7 @@ function expiringCommands(key: string, endMs: number): [commands: string[], quer
 const STEPS = [1, 3, 5, 9].flatMap((nodes) => [DAY_MS, -DAY_MS].map((offMs) => ({ nodes, offMs })));
 
 test.each(STEPS)(
-  'E127 keys keep their TTL from the moment at which $nodes clocks that were off by $offMs ms are corrected',
+  'keys keep their TTL from the moment at which $nodes clocks that were off by $offMs ms are corrected',
   ({ nodes, offMs }) => {
     const world = new PlainWorld(3, 9, { nodes });
     const { machines } = world.cluster;
@@ -128,18 +128,15 @@ test.each(STEPS)(
   },
 );
 
-test.each([DAY_MS, -DAY_MS])(
-  'E106 a leader whose clock alone jumps by %d ms keeps the true time',
-  (offMs) => {
-    const world = new PlainWorld(1, 9);
-    const { machines } = world.cluster;
-    for (const machine of machines) {
-      world.run(5000);
-      const endMs = Math.round(machine.clock.wallMs()) + TTL_MS;
-      machine.clock.wallOffsetMs += offMs;
-      expect(askRedis(world, machine, ['SET', KEY, 'v', 'PXAT', String(endMs)])).toBe('OK');
-      expect(Math.abs(Number(askRedis(world, machine, ['PTTL', KEY])) - TTL_MS)).toBeLessThan(1000);
-      machine.clock.wallOffsetMs -= offMs;
-    }
-  },
-);
+test.each([DAY_MS, -DAY_MS])('a leader whose clock alone jumps by %d ms keeps the true time', (offMs) => {
+  const world = new PlainWorld(1, 9);
+  const { machines } = world.cluster;
+  for (const machine of machines) {
+    world.run(5000);
+    const endMs = Math.round(machine.clock.wallMs()) + TTL_MS;
+    machine.clock.wallOffsetMs += offMs;
+    expect(askRedis(world, machine, ['SET', KEY, 'v', 'PXAT', String(endMs)])).toBe('OK');
+    expect(Math.abs(Number(askRedis(world, machine, ['PTTL', KEY])) - TTL_MS)).toBeLessThan(1000);
+    machine.clock.wallOffsetMs -= offMs;
+  }
+});

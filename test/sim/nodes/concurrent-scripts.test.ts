@@ -2,5 +2,5 @@
 import { test } from 'vitest';
 import { runScriptArena } from '../mutants/script-arena.js';
 
-test('E251 concurrent and pipelined scripts get their own time and random numbers, also from a new leader', () =>
+test('concurrent and pipelined scripts get their own time and random numbers, also from a new leader', () =>
   runScriptArena(1));

@@ -217,7 +217,7 @@ function send(world: PlainWorld, calls: readonly OddCall[], facts: Facts): void 
 }
 
 test(
-  'E133 malformed control calls do not harm a server that waits for a cluster',
+  'malformed control calls do not harm a server that waits for a cluster',
   { timeout: RUN_MS_MAX },
   async () => {
     await fc.assert(
@@ -232,7 +232,7 @@ test(
 );
 
 test(
-  'E133 malformed control calls do not harm a member or lose keys or replicas',
+  'malformed control calls do not harm a member or lose keys or replicas',
   { timeout: RUN_MS_MAX },
   async () => {
     const keys = [1, 2].flatMap((group) => keysOf(group, SHARDS, 20));
@@ -256,7 +256,7 @@ test(
 );
 
 test(
-  'E133 a server that waits for a cluster remembers a bounded number of others',
+  'a server that waits for a cluster remembers a bounded number of others',
   { timeout: RUN_MS_MAX },
   () => {
     const world = new PlainWorld(SHARDS, 156, { skipsBootstrap: true });

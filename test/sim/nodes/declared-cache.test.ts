@@ -11,7 +11,7 @@ function startCache(seed: number): MemoryWorld {
   return MemoryWorld.start(2, seed, 3, 3, CACHE);
 }
 
-test('E457 a new cluster evicts, also when it is created again after it lost its data', async () => {
+test('a new cluster evicts, also when it is created again after it lost its data', async () => {
   const world = startCache(1);
   world.set('eviction.policy', 'none');
   for (const machine of world.three.slice(0, 2)) world.renew(machine);
@@ -22,7 +22,7 @@ test('E457 a new cluster evicts, also when it is created again after it lost its
   expect(world.number('DBSIZE')).toBeLessThanOrEqual(40);
 });
 
-test('E458 servers with different policies create no cluster, and say why', async () => {
+test('servers with different policies create no cluster, and say why', async () => {
   const world = startCache(2);
   const [, odd] = world.three;
   odd.settings = { ...odd.settings, eviction: { policy: '' } };
@@ -39,7 +39,7 @@ test('E458 servers with different policies create no cluster, and say why', asyn
   expect(await policyOf(world)).toContain('lfu');
 });
 
-test('E459 a node that joins with another policy changes nothing', async () => {
+test('a node that joins with another policy changes nothing', async () => {
   const world = startCache(3);
   await world.json('config reset eviction.policy --yes');
   for (const machine of world.three) {
@@ -51,7 +51,7 @@ test('E459 a node that joins with another policy changes nothing', async () => {
 
 const ROWS = { rule: ['rows:*,evict=lfu'], memory: CACHE.memory };
 
-test('E457 a declared rule evicts only its prefix, and returns only with a new cluster', async () => {
+test('a declared rule evicts only its prefix, and returns only with a new cluster', async () => {
   const world = MemoryWorld.start(2, 5, 3, 3, ROWS);
   await world.json('rules remove rows:* --yes');
   world.renew(world.three[0]);
@@ -69,7 +69,7 @@ test('E457 a declared rule evicts only its prefix, and returns only with a new c
   expect(world.number('DBSIZE')).toBeLessThanOrEqual(40);
 });
 
-test('E458 servers with different rules create no cluster, and say why', () => {
+test('servers with different rules create no cluster, and say why', () => {
   const world = MemoryWorld.start(2, 6, 3, 3, ROWS);
   const [, odd] = world.three;
   odd.settings = { ...odd.settings, rule: [] };

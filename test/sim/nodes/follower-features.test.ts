@@ -149,29 +149,27 @@ describe.each(['quorum', 'lease'] as const)('with reads: %s', (reads) => {
     [' OPTIN', ['CLIENT CACHING YES', 'GET k']],
     [' REDIRECT', ['GET k']],
     ['', [UNDECLARED]],
-  ])('E467 CLIENT TRACKING ON%s invalidates what %j has read during a write', (mode, read) =>
+  ])('CLIENT TRACKING ON%s invalidates what %j has read during a write', (mode, read) =>
     trackedRead(reads, mode, read),
   );
 
-  test.each(['GET k', UNDECLARED])(
-    'E467 CLIENT TRACKING invalidates what %s has read at a neighbor',
-    (read) => trackedRead(reads, '', [read], AT_NEIGHBOR),
+  test.each(['GET k', UNDECLARED])('CLIENT TRACKING invalidates what %s has read at a neighbor', (read) =>
+    trackedRead(reads, '', [read], AT_NEIGHBOR),
   );
 
   test('a read at a neighbor counts for eviction at the leader', () =>
     FEATURE_SCENARIOS.eviction(reads, AT_NEIGHBOR));
 
-  test('E467 a read that is sent with CLIENT TRACKING ON is tracked', () =>
+  test('a read that is sent with CLIENT TRACKING ON is tracked', () =>
     FEATURE_SCENARIOS.trackingBegins(reads));
 
-  test('E467 an invalidation follows the late reply to an earlier read', () =>
-    FEATURE_SCENARIOS.lateReply(reads));
+  test('an invalidation follows the late reply to an earlier read', () => FEATURE_SCENARIOS.lateReply(reads));
 
   test('a read at a follower counts for eviction at the leader', () => FEATURE_SCENARIOS.eviction(reads));
 
-  test('E468 OBJECT IDLETIME counts the reads at all replicas', () => FEATURE_SCENARIOS.idleTimes(reads));
+  test('OBJECT IDLETIME counts the reads at all replicas', () => FEATURE_SCENARIOS.idleTimes(reads));
 
-  test('E468 reads at a follower bring a cold key back into memory', () => FEATURE_SCENARIOS.coldKey(reads));
+  test('reads at a follower bring a cold key back into memory', () => FEATURE_SCENARIOS.coldKey(reads));
 
   test('a key’s time keeps running at a follower while the shard’s time is ahead', () =>
     FEATURE_SCENARIOS.fastShardClock(reads));
@@ -179,11 +177,11 @@ describe.each(['quorum', 'lease'] as const)('with reads: %s', (reads) => {
   test('a blocked XREAD earns a follower no lease, and gets an entry that is deleted at once', () =>
     FEATURE_SCENARIOS.blockedRead(reads));
 
-  test('E469 a read across shards stays at followers that have other keys to apply', () =>
+  test('a read across shards stays at followers that have other keys to apply', () =>
     FEATURE_SCENARIOS.readAcrossShards(reads));
 
   test.each([1, 2])(
-    'E469 reads across shards see whole transactions, and each acknowledged one (seed %i)',
+    'reads across shards see whole transactions, and each acknowledged one (seed %i)',
     (seed) => {
       const world = new FollowerWorld(reads, 3, { seed, network: { ...STEADY, delayMs: [0.2, 3] } });
       const { prng } = world;

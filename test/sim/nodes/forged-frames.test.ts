@@ -48,7 +48,7 @@ function raftFrame(world: PlainWorld, from: number, group: number, message: Mess
   return writer.finish().slice();
 }
 
-test('E146 a vote request with the maximum term is ignored, and every node can restart', () => {
+test('a vote request with the maximum term is ignored, and every node can restart', () => {
   const world = new PlainWorld(2, 3);
   const { cluster } = world;
   for (const machine of cluster.machines) {
@@ -84,7 +84,7 @@ test('E146 a vote request with the maximum term is ignored, and every node can r
   expect(cluster.failure).toBe(null);
 });
 
-test('E146 a node that has stored the maximum term starts, and its replica is replaced', () => {
+test('a node that has stored the maximum term starts, and its replica is replaced', () => {
   const world = new PlainWorld(1, 4);
   const { cluster } = world;
   const machine = must(cluster.machines[1], 'second machine');
@@ -101,7 +101,7 @@ test('E146 a node that has stored the maximum term starts, and its replica is re
 /** Bounds the state kept for unknown peers and their messages, beyond what the cluster itself needs. */
 const REPLICAS_MAX = 3;
 
-test('E100 E146 arbitrary input on the peer port crashes no node, and all nodes restart and serve', () => {
+test('arbitrary input on the peer port crashes no node, and all nodes restart and serve', () => {
   const seeds = seedsToPlay(20);
   for (let seed = 1; seed <= seeds; seed++) {
     const prng = new Prng(seed);

@@ -98,7 +98,7 @@ test.each<[string, string[][], string[]]>([
     ['OK', 'QUEUED', 'QUEUED', 'QUEUED', `OK,OK,${SMALLER.length}`, 'v>'],
   ],
 ])(
-  'E114 %s is never copied into new memory at once, on the leader or through another node',
+  '%s is never copied into new memory at once, on the leader or through another node',
   (_name, commands, expected) => {
     expect(['a', 'b'].map((key) => slotOfKey(Buffer.from(key)) >= 8192)).toEqual([true, false]);
     const world = new PlainWorld(2, 62);
@@ -111,7 +111,7 @@ test.each<[string, string[][], string[]]>([
   },
 );
 
-test.each([1, 2])('E114 a large write is applied once if its leader dies during copy %i', (copies) => {
+test.each([1, 2])('a large write is applied once if its leader dies during copy %i', (copies) => {
   const world = new PlainWorld(1, 62);
   world.settle(() => true);
   const leader = world.leaderOf(1);

@@ -11,7 +11,7 @@ const SHARD = 1;
 const PIECE_KEY_BYTES = 18;
 const VALUE = 'v'.repeat(3 * 1024 * 1024);
 
-test('E114 replicas agree on large values after one was down, and after all lost power', () => {
+test('replicas agree on large values after one was down, and after all lost power', () => {
   const world = new CountingWorld(1, 28);
   const { cluster } = world;
   world.settle(() => true);

@@ -276,7 +276,7 @@ test('a script in use is renewed without its text, and unused scripts make room 
   expect(['third', 'used', 'idle'].map(sendsText)).toEqual([false, false, true]);
 });
 
-test("E319 the SDK's pops on one key wait behind a long request, and none is left in doubt", async () => {
+test("the SDK's pops on one key wait behind a long request, and none is left in doubt", async () => {
   const world = new CacheWorld({
     shards: 1,
     requestTimeoutMs: 5000,
@@ -301,7 +301,7 @@ const VERY_SLOW_NODES = {
 const LONG_INCREMENT = `${SPIN} return redis.call('INCR', KEYS[1])`;
 
 test.each([{}, { deadline: 60_000 }])(
-  "E320 with the options %o, the SDK's long script and the calls behind it get their results",
+  "with the options %o, the SDK's long script and the calls behind it get their results",
   async (options) => {
     const world = new CacheWorld({ shards: SHARDS, ...VERY_SLOW_NODES });
     world.run(12_000);
@@ -327,7 +327,7 @@ test.each([{}, { deadline: 60_000 }])(
   },
 );
 
-test("E320 a long request doesn't extend a get, a deadline that the caller chose, or an outage", async () => {
+test("a long request doesn't extend a get, a deadline that the caller chose, or an outage", async () => {
   const world = new CacheWorld({ shards: 1, ...VERY_SLOW_NODES });
   await world.play(async () => {
     const client = await world.connect({ breaker: false });
@@ -343,7 +343,7 @@ test("E320 a long request doesn't extend a get, a deadline that the caller chose
 });
 
 test.each([{}, { deadline: 60_000 }])(
-  "E320 with the options %o, the SDK's long blocking stream read gets its entries",
+  "with the options %o, the SDK's long blocking stream read gets its entries",
   async (options) => {
     const ENTRIES = 200;
     const world = new CacheWorld({ shards: 1, ...VERY_SLOW_NODES });
@@ -369,7 +369,7 @@ test.each([{}, { deadline: 60_000 }])(
   },
 );
 
-test("E320 another client's long request opens no circuit breaker, and holds up no other shard", async () => {
+test("another client's long request opens no circuit breaker, and holds up no other shard", async () => {
   const world = new CacheWorld({ shards: SHARDS, nodes: 1, ...VERY_SLOW_NODES });
   await world.play(async () => {
     const [client, other] = [await world.connect(), await world.connect()];
@@ -383,7 +383,7 @@ test("E320 another client's long request opens no circuit breaker, and holds up 
   });
 });
 
-test('E320 HTTP requests wait for a long request', async () => {
+test('HTTP requests wait for a long request', async () => {
   const world = new HttpWorld(1, 1, 3, VERY_SLOW_NODES);
   const long = world.begin('POST /v1/call', { command: 'EVAL', args: [LONG_INCREMENT, '1', KEY] });
   await world.runUntil(() => firstShard(world.leaderOf(1)).isPaused);

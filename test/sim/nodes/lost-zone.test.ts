@@ -6,7 +6,7 @@ import { PlainWorld } from '../worlds/plain-world.js';
 
 const ZONES = ['a', 'a', 'a', 'b', 'c'];
 
-test('E142 the cluster keeps a coordinator when zones are assigned late and the largest zone then fails', () => {
+test('the cluster keeps a coordinator when zones are assigned late and the largest zone then fails', () => {
   const world = new PlainWorld(2, 81, { nodes: ZONES.length });
   world.settle(({ shards }) => shards.find(({ id }) => id === 0)?.replicas.length === 5);
   for (const [i, machine] of world.cluster.machines.entries()) {

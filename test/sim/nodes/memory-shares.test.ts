@@ -61,7 +61,7 @@ test.each([
   ['lru', 'memory.maxItems'],
   ['lfu', 'memory.max'],
 ] as const)(
-  'E439 with %s and %s, memory follows the keys in use from shard to shard, and then stays',
+  'with %s and %s, memory follows the keys in use from shard to shard, and then stays',
   (policy, setting) => {
     const world = fullWorld(policy, setting, 1);
     for (const tag of ['{a}', '{b}']) expect(useKeys(world, tag, 600, 45)).toBeGreaterThan(0.95);
@@ -73,7 +73,7 @@ test.each([
   },
 );
 
-test.each(['lru', 'lfu'])('E441 with %s, an even load leaves the shares of a full cache alone', (policy) => {
+test.each(['lru', 'lfu'])('with %s, an even load leaves the shares of a full cache alone', (policy) => {
   const world = fullWorld(policy, 'memory.maxItems', 1);
   useKeys(world, 'key:', 2500, 30);
   const { shares } = world.state;
@@ -84,7 +84,7 @@ test.each(['lru', 'lfu'])('E441 with %s, an even load leaves the shares of a ful
   for (const { itemsMax } of shares) expect(itemsMax).toBeGreaterThan(0.8 * (ITEMS / 4));
 });
 
-test('E442 memory keeps moving after the coordinator fails, on nodes with different shards', () => {
+test('memory keeps moving after the coordinator fails, on nodes with different shards', () => {
   const world = fullWorld('lru', 'memory.maxItems', 5);
   watchItemShares(world);
   const before = world.state.shares;
@@ -98,7 +98,7 @@ test('E442 memory keeps moving after the coordinator fails, on nodes with differ
   expect(useKeys(world, '{a}', 700, 40)).toBeGreaterThan(0.95);
 });
 
-test('E443 a split keeps the division, and memory moves again afterward', () => {
+test('a split keeps the division, and memory moves again afterward', () => {
   const world = fullWorld('lru', 'memory.maxItems', 1);
   watchItemShares(world);
   useKeys(world, '{a}', 600, 35);
@@ -107,7 +107,7 @@ test('E443 a split keeps the division, and memory moves again afterward', () => 
   expect(useKeys(world, '{b}', 600, 45)).toBeGreaterThan(0.95);
 });
 
-test('E440 a list that can’t be evicted gets OOM only when the other shards have next to nothing to evict', () => {
+test('a list that can’t be evicted gets OOM only when the other shards have next to nothing to evict', () => {
   const world = fullWorld('volatile-lru', 'memory.max');
   let reply = '';
   while (!reply.includes('OOM')) reply = world.ask(['RPUSH', 'jobs', ...Array<string>(8).fill(VALUE)]).join();
@@ -116,7 +116,7 @@ test('E440 a list that can’t be evicted gets OOM only when the other shards ha
   expect(world.number('DBSIZE')).toBeLessThan(ITEMS / 16);
 });
 
-test('E440 a write gets the last of the other shards’ free memory, instead of OOM', () => {
+test('a write gets the last of the other shards’ free memory, instead of OOM', () => {
   const world = new ReshardingWorld(4, 1, undefined, { nodes: 1, requestTimeoutMs: 5000 });
   world.set('eviction.policy', 'volatile-lru');
   world.set('memory.max', LIMITS['memory.max']);
@@ -129,7 +129,7 @@ test('E440 a write gets the last of the other shards’ free memory, instead of 
 });
 
 test.each(['memory.max', 'memory.maxItems'] as const)(
-  'E466 leases take at most half of %s, however they are made, and those that are held stay',
+  'leases take at most half of %s, however they are made, and those that are held stay',
   (setting) => {
     const world = fullWorld('lru', setting, 1);
     world.set('rule:tenant:*', 'max-memory=100kb');
@@ -166,7 +166,7 @@ test.each(['memory.max', 'memory.maxItems'] as const)(
   },
 );
 
-test('E444 a busy key that outgrows its shard’s share isn’t evicted while other shards hold unused keys', () => {
+test('a busy key that outgrows its shard’s share isn’t evicted while other shards hold unused keys', () => {
   const world = fullWorld('lru', 'memory.max', 1);
   for (let i = 0; i < 50; i++) {
     const fields = Array.from({ length: 10 }, (_, j) => [`${i}:${j}`, VALUE]).flat();

@@ -24,7 +24,7 @@ function begin(world: PlainWorld, request: PlaceRequest): () => string {
   return () => outcome;
 }
 
-test('E255 the advice for SWAPDB also works for databases that a merge has put in one shard', async () => {
+test('the advice for SWAPDB also works for databases that a merge has put in one shard', async () => {
   const world = new BackupWorld(3, 1);
   for (const id of [1, 2]) await world.json(`place database ${id} --shard ${id}`);
   world.merge(1, 2);
@@ -91,7 +91,7 @@ test('a prefix inside a placed prefix is reported in the shard that has its keys
   expect(await world.json('place remove prefix app:')).toMatchObject({ changed: true });
 });
 
-test('E217 a placement over keys in several shards moves them to the shard that has the most, and back', async () => {
+test('a placement over keys in several shards moves them to the shard that has the most, and back', async () => {
   const world = new BackupWorld(4, 2);
   const keys = [
     ...world.fill('rq:', 100, 10),
@@ -131,7 +131,7 @@ const CRASHES = (['begun', 'copying', 'committed'] as const).flatMap((step) =>
   (['the coordinator', 'a leader', 'all nodes'] as const).map((victim) => [victim, step] as const),
 );
 
-test.each(CRASHES)('E217 after a crash of %s when a placement is %s, all keys arrive', (victim, step) => {
+test.each(CRASHES)('after a crash of %s when a placement is %s, all keys arrive', (victim, step) => {
   const kvs: Kv[] = [];
   const createNode: CreateSimNode = (ports, settings, onRaft, onKv) =>
     nodeUnderTest(null)(ports, settings, onRaft, (...args) => {

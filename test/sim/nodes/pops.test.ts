@@ -56,7 +56,7 @@ test.each([
   ['a script', [['EVAL', "return redis.call('LPOP', KEYS[1])", '1', 'q']]],
   ['EXEC', [['MULTI'], ['LPOP', 'q'], ['EXEC']]],
 ])(
-  'E202 the leader dies after it committed %s of 100 KB: the client gets that element, once',
+  'the leader dies after it committed %s of 100 KB: the client gets that element, once',
   (_what, commands) => {
     const { world, leader, follower } = setUp(1, [LARGE, 'next']);
     const replies = sendRedis(world, follower, commands);
@@ -69,7 +69,7 @@ test.each([
 );
 
 test.each(['own node', 'other node'])(
-  'E203 the leader (the client’s %s) is replaced during a pipeline of pushes',
+  'the leader (the client’s %s) is replaced during a pipeline of pushes',
   (where) => {
     const { world, leader, follower, third } = setUp(2, []);
     const numbers = Array.from({ length: 3000 }, (_, i) => i + 1);
@@ -95,7 +95,7 @@ test.each(['own node', 'other node'])(
 );
 
 test.each([false, true])(
-  'E204 the client disconnects while its pops are in flight and the leader dies (redeliver: %s)',
+  'the client disconnects while its pops are in flight and the leader dies (redeliver: %s)',
   (redelivers) => {
     const { world, leader, follower } = setUp(3, ['a', 'b', 'c', 'd'], redelivers);
     const client = connect(world, follower);
@@ -110,7 +110,7 @@ test.each([false, true])(
   },
 );
 
-test('E204 a pop whose outcome is unknown at its deadline is requeued after the outage', () => {
+test('a pop whose outcome is unknown at its deadline is requeued after the outage', () => {
   const { world, leader, follower, third } = setUp(4, ['a', 'b']);
   const replies = sendRedis(world, follower, [['LPOP', 'q']]);
   untilApplied(world, leader);
@@ -125,7 +125,7 @@ test('E204 a pop whose outcome is unknown at its deadline is requeued after the 
 test.each([
   [true, '[b c]'],
   [false, '[c]'],
-])('E205 the client’s node dies between commit and reply (redeliver: %s)', (redelivers, left) => {
+])('the client’s node dies between commit and reply (redeliver: %s)', (redelivers, left) => {
   const { world, leader, follower, third } = setUp(5, ['a', 'b', 'c'], redelivers);
   expect(askRedis(world, follower, ['LPOP', 'q'])).toBe('a');
   connect(world, follower).send(['LPOP', 'q']);
@@ -139,7 +139,7 @@ test.each([
   expect(listAt(world, third)).toBe(left);
 });
 
-test('E205 a node that was only partitioned doesn’t requeue elements that were redelivered', () => {
+test('a node that was only partitioned doesn’t requeue elements that were redelivered', () => {
   const { world, leader, follower } = setUp(6, ['a', 'b'], true);
   connect(world, follower).send(['LPOP', 'q']);
   untilApplied(world, leader);
@@ -151,7 +151,7 @@ test('E205 a node that was only partitioned doesn’t requeue elements that were
   expect(listAt(world, leader)).toBe('[a b]');
 });
 
-test('E205 nothing is redelivered while a live node waits for a slow client, or after an outage', () => {
+test('nothing is redelivered while a live node waits for a slow client, or after an outage', () => {
   const { world, leader, follower, third } = setUp(7, [LARGE.repeat(4), 'b'], true);
   const client = connect(world, follower);
   client.pause();
@@ -167,7 +167,7 @@ test('E205 nothing is redelivered while a live node waits for a slow client, or 
   expect(askRedis(world, follower, ['LLEN', 'q'])).toBe('2');
 });
 
-test('E206 pops that exceed the capacity wait, and the idle node releases its capacity', () => {
+test('pops that exceed the capacity wait, and the idle node releases its capacity', () => {
   const { world, leader, follower } = setUp(8, []);
   const count = 5;
   const bytes = 6_000_000;
@@ -190,7 +190,7 @@ test('E206 pops that exceed the capacity wait, and the idle node releases its ca
 });
 
 test.each([1, 2].slice(0, seedsToPlay(2)))(
-  'E202 E205 workers get every job while nodes are killed and cut off (seed %i)',
+  'workers get every job while nodes are killed and cut off (seed %i)',
   (seed) => {
     const jobs = Array.from({ length: 1500 }, (_, i) => `job ${i}`.padEnd(40, '.'));
     const { world } = setUp(seed, jobs, true);

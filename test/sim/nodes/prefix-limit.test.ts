@@ -8,7 +8,7 @@ const KEYS_MAX = 200;
 const set = (key: string): string[] => ['SET', key, 'v'.repeat(1024 - 16 - key.length)];
 
 test.each(['{a}', '{b}'])(
-  'E456 splits add no room for a prefix that is full of keys with the tag %s, and deletes free all of it',
+  'splits add no room for a prefix that is full of keys with the tag %s, and deletes free all of it',
   (tag) => {
     const world = new ReshardingWorld(1, 1);
     world.set('rule:t:*', `max-memory=${KEYS_MAX}kb`);

@@ -62,7 +62,7 @@ class QuietWorld extends PlainWorld {
 }
 
 test.each(READS)(
-  'E85 quiesced groups cause no events, and all have a leader within 5 s after a full power loss (reads: %s)',
+  'quiesced groups cause no events, and all have a leader within 5 s after a full power loss (reads: %s)',
   (reads) => {
     const world = new QuietWorld(GROUPS, 85, reads);
     const events = world.quietEvents();
@@ -79,7 +79,7 @@ test.each(READS)(
 );
 
 test.each(READS)(
-  'E111 if a leader’s node restarts within one heartbeat, its groups have leaders within 5 s and quiesce again (reads: %s)',
+  'if a leader’s node restarts within one heartbeat, its groups have leaders within 5 s and quiesce again (reads: %s)',
   (reads) => {
     const world = new QuietWorld(GROUPS, 111, reads);
     const { cluster, loop } = world;
@@ -98,7 +98,7 @@ test.each(READS)(
 );
 
 test.each(READS)(
-  'E111 if a follower’s node dies, all groups have leaders within 5 s and quiesce, and it catches up on return (reads: %s)',
+  'if a follower’s node dies, all groups have leaders within 5 s and quiesce, and it catches up on return (reads: %s)',
   (reads) => {
     const world = new QuietWorld(GROUPS, 1111, reads);
     const { cluster } = world;

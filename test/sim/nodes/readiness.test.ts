@@ -52,7 +52,7 @@ class WatchedWorld extends PlainWorld {
   }
 }
 
-test('E164 a node that loses most of its peers is unready within seconds, even with quiesced shards, and is ready when they return', () => {
+test('a node that loses most of its peers is unready within seconds, even with quiesced shards, and is ready when they return', () => {
   for (const [seed, kind] of [
     [1, 'kill'],
     [2, 'power'],
@@ -79,7 +79,7 @@ test('E164 a node that loses most of its peers is unready within seconds, even w
   }
 });
 
-test('E164 a node that is cut off from the others is not ready within seconds, and the others stay ready', () => {
+test('a node that is cut off from the others is not ready within seconds, and the others stay ready', () => {
   const world = new WatchedWorld(4, 3);
   world.run(REST_MS);
   const alone = world.leaderOf(1);
@@ -91,7 +91,7 @@ test('E164 a node that is cut off from the others is not ready within seconds, a
   world.untilReady(true, alone);
 });
 
-test('E165 losing one of many shards takes no node out of service, and all nodes report it, even those without a replica', () => {
+test('losing one of many shards takes no node out of service, and all nodes report it, even those without a replica', () => {
   const world = new WatchedWorld(8, 4, { nodes: 7 });
   const { cluster } = world;
   world.run(REST_MS);
@@ -124,7 +124,7 @@ test('E165 losing one of many shards takes no node out of service, and all nodes
   );
 });
 
-test('E166 nodes stay ready through elections, restarts, moves and a broken connection', () => {
+test('nodes stay ready through elections, restarts, moves and a broken connection', () => {
   const world = new WatchedWorld(6, 5, { nodes: 4 });
   const { cluster } = world;
   world.run(REST_MS);

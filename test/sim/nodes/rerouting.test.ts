@@ -136,7 +136,7 @@ function startClients(world: BackupWorld, seed: number): () => void {
 }
 
 test.each([1, 2, 3].slice(0, seedsToPlay(3)))(
-  'E224 pipelines keep their order, and DBSIZE is exact, through splits, merges and placements (seed %i)',
+  'pipelines keep their order, and DBSIZE is exact, through splits, merges and placements (seed %i)',
   async (seed) => {
     const world = new BackupWorld(1, seed);
     const check = startClients(world, seed);
@@ -210,7 +210,7 @@ const MOMENTS = (['merge', 'split'] as const).flatMap((kind) =>
 );
 
 test.each(MOMENTS)(
-  'E225 SWAPDB and FLUSHALL reach every key of a %s, when it is %s, after %i ms',
+  'SWAPDB and FLUSHALL reach every key of a %s, when it is %s, after %i ms',
   (kind, until, delayMs) => {
     for (const command of [['SWAPDB', '0', '1'], ['FLUSHALL']]) {
       const world = new SlotMigrationWorld(delayMs + 1);
@@ -248,7 +248,7 @@ test('with one shard, a transaction with SWAPDB can watch keys', () => {
   expect(client.replies.slice(-2)).toEqual(['[OK]', '0']);
 });
 
-test('E382 a transaction with SWAPDB applies nothing if the only shard splits', () => {
+test('a transaction with SWAPDB applies nothing if the only shard splits', () => {
   const world = new SlotMigrationWorld(1, 1);
   const client = clientWithKeys(world);
   world.begin({ ...REQUESTS.split, group: 1 });
@@ -258,7 +258,7 @@ test('E382 a transaction with SWAPDB applies nothing if the only shard splits', 
   expect(client.replies.slice(-2)).toEqual([expect.stringContaining('CROSSSLOT'), String(KEYS.length)]);
 });
 
-test.each(['merge', 'split'] as const)('E224 INFO counts every key once during a %s', (kind) => {
+test.each(['merge', 'split'] as const)('INFO counts every key once during a %s', (kind) => {
   const world = new SlotMigrationWorld(7);
   world.fill('key:', 100);
   // INFO counts the keys in the node's own replicas, which must catch up first.
@@ -274,7 +274,7 @@ test.each(['merge', 'split'] as const)('E224 INFO counts every key once during a
 });
 
 test.each([1, 2, 3])(
-  'E222 writes in doubt are applied once if the old leader dies during the seal (seed %i)',
+  'writes in doubt are applied once if the old leader dies during the seal (seed %i)',
   (seed) => {
     const world = new SlotMigrationWorld(seed);
     const leader = world.leaderOf(2);
@@ -297,37 +297,34 @@ test.each([1, 2, 3])(
   },
 );
 
-test.each(['merge', 'split'] as const)(
-  'E228 blocked clients follow their keys through a %s, in order',
-  (kind) => {
-    const world = new SlotMigrationWorld(5);
-    const block = (via: Machine, ...words: string[]): Client => {
-      const client = new Client(world, via).send(words);
-      world.run(60);
-      return client;
-    };
-    const waiters = world.three.map((via) => block(via, 'BLPOP', '{d}q', '{a}q', '0'));
-    const [first] = world.three;
-    const mover = block(first, 'BLMOVE', '{d}from', '{a}to', 'LEFT', 'LEFT', '0');
-    const reader = block(first, 'XREAD', 'BLOCK', '0', 'STREAMS', '{a}s', '$');
-    const producer = new Client(world, first);
-    world.begin(REQUESTS[kind]);
-    // Far less than the interval at which a client without a waiter polls.
-    const promptMs = 150;
-    producer.send(['XADD', '{a}s', '1-1', 'f', 'v']);
-    expect(world.reply(reader, promptMs)).toContain('1-1');
-    world.run(50);
-    for (const [i, waiter] of waiters.entries()) {
-      producer.send(['RPUSH', '{a}q', `job${i}`]);
-      expect(world.reply(waiter, promptMs)).toBe(`[{a}q job${i}]`);
-    }
-    producer.send(['RPUSH', '{d}from', 'job']);
-    expect(world.reply(mover, promptMs)).toBe('job');
-    expect(askRedis(world, first, ['LLEN', '{a}q'])).toBe('0');
-  },
-);
+test.each(['merge', 'split'] as const)('blocked clients follow their keys through a %s, in order', (kind) => {
+  const world = new SlotMigrationWorld(5);
+  const block = (via: Machine, ...words: string[]): Client => {
+    const client = new Client(world, via).send(words);
+    world.run(60);
+    return client;
+  };
+  const waiters = world.three.map((via) => block(via, 'BLPOP', '{d}q', '{a}q', '0'));
+  const [first] = world.three;
+  const mover = block(first, 'BLMOVE', '{d}from', '{a}to', 'LEFT', 'LEFT', '0');
+  const reader = block(first, 'XREAD', 'BLOCK', '0', 'STREAMS', '{a}s', '$');
+  const producer = new Client(world, first);
+  world.begin(REQUESTS[kind]);
+  // Far less than the interval at which a client without a waiter polls.
+  const promptMs = 150;
+  producer.send(['XADD', '{a}s', '1-1', 'f', 'v']);
+  expect(world.reply(reader, promptMs)).toContain('1-1');
+  world.run(50);
+  for (const [i, waiter] of waiters.entries()) {
+    producer.send(['RPUSH', '{a}q', `job${i}`]);
+    expect(world.reply(waiter, promptMs)).toBe(`[{a}q job${i}]`);
+  }
+  producer.send(['RPUSH', '{d}from', 'job']);
+  expect(world.reply(mover, promptMs)).toBe('job');
+  expect(askRedis(world, first, ['LLEN', '{a}q'])).toBe('0');
+});
 
-test('E304 WATCH survives a placement, and shard channel subscriptions survive a merge', async () => {
+test('WATCH survives a placement, and shard channel subscriptions survive a merge', async () => {
   const world = new SlotMigrationWorld(6);
   world.ask(['MSET', 'app:1', 'a', 'app:2', 'b']);
   const [quiet, disturbed, subscriber] = world.three.map((via) => new Client(world, via)) as [

@@ -44,24 +44,21 @@ function subscribe(world: PlainWorld, via: Machine, address = sentinelOf(via)): 
   return events;
 }
 
-test.each([1, 2, 3])(
-  'E405 a dead primary is never named, and the new leader keeps the role (seed %i)',
-  (seed) => {
-    const { world, first, others, expectPrimary } = begin(seed);
-    const events = subscribe(world, others[0]);
-    world.cluster.crash(first, 'kill');
-    expect(askSentinel(world, others[1], ASK)).not.toContain(wordsOf(first));
-    world.run(4_000);
-    const next = world.leaderOf(1);
-    expectPrimary(next, others);
-    world.cluster.start(first);
-    world.run(15_000);
-    expectPrimary(next);
-    expect(events).toEqual([switchOf(first, next)]);
-  },
-);
+test.each([1, 2, 3])('a dead primary is never named, and the new leader keeps the role (seed %i)', (seed) => {
+  const { world, first, others, expectPrimary } = begin(seed);
+  const events = subscribe(world, others[0]);
+  world.cluster.crash(first, 'kill');
+  expect(askSentinel(world, others[1], ASK)).not.toContain(wordsOf(first));
+  world.run(4_000);
+  const next = world.leaderOf(1);
+  expectPrimary(next, others);
+  world.cluster.start(first);
+  world.run(15_000);
+  expectPrimary(next);
+  expect(events).toEqual([switchOf(first, next)]);
+});
 
-test('E405 a primary that shuts down announces the switch before it closes connections', () => {
+test('a primary that shuts down announces the switch before it closes connections', () => {
   const { world, first, others, expectPrimary } = begin(4);
   const events = subscribe(world, first);
   world.cluster.stop(first, () => undefined);
@@ -70,7 +67,7 @@ test('E405 a primary that shuts down announces the switch before it closes conne
   expectPrimary(world.leaderOf(1), others);
 });
 
-test('E406 a primary that is cut off names no node, and disconnects its clients', () => {
+test('a primary that is cut off names no node, and disconnects its clients', () => {
   const { world, first, others, expectPrimary } = begin(5);
   const events = subscribe(world, first);
   world.network.isolate(first.nodeId);
@@ -87,7 +84,7 @@ test('E406 a primary that is cut off names no node, and disconnects its clients'
   expectPrimary(next);
 });
 
-test('E406 a command in flight on a primary that is cut off gets a closed connection, not an error', () => {
+test('a command in flight on a primary that is cut off gets a closed connection, not an error', () => {
   const { world, first } = begin(5);
   const events: string[] = [];
   world.network.isolate(first.nodeId);
@@ -102,7 +99,7 @@ test('E406 a command in flight on a primary that is cut off gets a closed connec
   expect(events).toEqual(['closed']);
 });
 
-test('E406 a paused primary is replaced, and does not name itself when it resumes', () => {
+test('a paused primary is replaced, and does not name itself when it resumes', () => {
   const { world, first, others, expectPrimary } = begin(6);
   const events = subscribe(world, others[0]);
   const onDataPort = subscribe(world, others[0], addressOf(others[0]));
@@ -117,7 +114,7 @@ test('E406 a paused primary is replaced, and does not name itself when it resume
   expectPrimary(next);
 });
 
-test('E407 the primary stays through a leader change, a broken link, and faults of other nodes', () => {
+test('the primary stays through a leader change, a broken link, and faults of other nodes', () => {
   const { world, first, others, expectPrimary } = begin(7);
   const events = subscribe(world, first);
   const [other] = others;

@@ -103,7 +103,7 @@ test("PS1 a connection's messages stay in order when it pipelines scripts and PU
   for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(sender.sent));
 });
 
-test("E330 PUBLISH doesn't overtake a script's backlog of messages, on the leader or another node", () => {
+test("PUBLISH doesn't overtake a script's backlog of messages, on the leader or another node", () => {
   const world = new PlainWorld(1, 5);
   const { machines } = world.cluster;
   const subscribers = subscribe(world, machines);
@@ -122,7 +122,7 @@ test("E330 PUBLISH doesn't overtake a script's backlog of messages, on the leade
   for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(8));
 });
 
-test("E307 PUBLISH doesn't overtake the messages of an earlier script or transaction across shards", () => {
+test("PUBLISH doesn't overtake the messages of an earlier script or transaction across shards", () => {
   const world = new PlainWorld(3, 8, { network: UNEVEN });
   const { machines } = world.cluster;
   const subscribers = subscribe(world, machines);
@@ -147,7 +147,7 @@ test("E307 PUBLISH doesn't overtake the messages of an earlier script or transac
   for (const { receivedNumbers } of subscribers) expect(receivedNumbers).toEqual(upTo(number));
 });
 
-test("E307 PUBLISH doesn't overtake a script that its batch has run in another client's shard", () => {
+test("PUBLISH doesn't overtake a script that its batch has run in another client's shard", () => {
   const world = new TransactionWorld(1);
   const { cluster } = world;
   const via = world.leaderOf(1);

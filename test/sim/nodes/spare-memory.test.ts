@@ -13,7 +13,7 @@ function limitedWorld(): ReshardingWorld {
   return world;
 }
 
-test('E340 writes to one of several shards get OOM only when the node is nearly full', () => {
+test('writes to one of several shards get OOM only when the node is nearly full', () => {
   const world = limitedWorld();
   const length = 500_000;
   let [written, reply] = [-1, ''];
@@ -23,7 +23,7 @@ test('E340 writes to one of several shards get OOM only when the node is nearly 
   expect((written * length) / USABLE_BYTES).toBeGreaterThan(0.89);
 });
 
-test('E341 a script that stores more than its shard’s share succeeds when it is retried', () => {
+test('a script that stores more than its shard’s share succeeds when it is retried', () => {
   const world = limitedWorld();
   const script = "local v = string.rep('v', 1e6) for i = 1, 18 do redis.call('SET', KEYS[1] .. i, v) end";
   const store = (): string => world.ask(['EVAL', script, '1', '{a}']).join();
@@ -38,7 +38,7 @@ test('E341 a script that stores more than its shard’s share succeeds when it i
   expect(world.number('DBSIZE')).toBe(18);
 });
 
-test('E361 a share can grow while the node that was the coordinator is down', () => {
+test('a share can grow while the node that was the coordinator is down', () => {
   const world = new ReshardingWorld(4, 1);
   world.set('memory.max', '16mb');
   world.run(7000);
@@ -48,7 +48,7 @@ test('E361 a share can grow while the node that was the coordinator is down', ()
     expect(world.ask(['SET', `{a}${i}`, 'v'.repeat(500_000)]).join()).toContain('OK');
 });
 
-test('E377 while no coordinator raises shares, a write beyond its shard’s share isn’t told that memory is full', () => {
+test('while no coordinator raises shares, a write beyond its shard’s share isn’t told that memory is full', () => {
   const world = new ReshardingWorld(4, 1, undefined, { nodes: 1, requestTimeoutMs: 5000 });
   world.set('memory.max', '8mb');
   world.run(7000);
@@ -63,7 +63,7 @@ test('E377 while no coordinator raises shares, a write beyond its shard’s shar
 });
 
 test(
-  'E378 the SDK retries a write that exceeded its shard’s share while it was applied',
+  'the SDK retries a write that exceeded its shard’s share while it was applied',
   playing(
     async (cache, world) => {
       world.set('memory.max', '16mb');

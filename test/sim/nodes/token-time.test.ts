@@ -24,7 +24,7 @@ function accepts(world: ClockWorld, token: string, indexes = [0, 1, 2]): boolean
   return indexes.map((index) => askRedis(world, world.at(index), ['AUTH', 'web', token]) === 'OK');
 }
 
-describe.each([2 * HOUR_MS, -2 * HOUR_MS])('E106 with one clock off by %i ms', (offMs) => {
+describe.each([2 * HOUR_MS, -2 * HOUR_MS])('with one clock off by %i ms', (offMs) => {
   test('every node accepts a token for its lifetime, wherever it was created', async () => {
     const world = await begin();
     const live = await createToken(world, 0, 'live', '1h');

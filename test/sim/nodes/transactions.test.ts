@@ -10,7 +10,7 @@ const KILLS = 8;
 /** Clients are busy from shortly before a leader fails until shortly after the election. */
 const THINK_MS_MAX = { busy: 5, calm: 100 };
 
-test('E180 after a leader failure, clients see no partial, lost or repeated EXEC', () => {
+test('after a leader failure, clients see no partial, lost or repeated EXEC', () => {
   const world = new PlainWorld(1, 17);
   const { loop, checkers, cluster, network } = world;
   const clientWorld = {

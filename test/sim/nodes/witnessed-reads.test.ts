@@ -5,6 +5,6 @@ import { WITNESS_SCENARIOS } from '../mutants/witness-arena.js';
 test.each([
   ['one follower among five voters', 'fiveVoters'],
   ['a learner', 'learner'],
-] as const)('E8 %s does not confirm a read at a deposed leader', (_name, scenario) => {
+] as const)('%s does not confirm a read at a deposed leader', (_name, scenario) => {
   WITNESS_SCENARIOS[scenario](1);
 });

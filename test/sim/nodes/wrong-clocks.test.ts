@@ -5,7 +5,7 @@ import { askRedis } from '../clients/resp-call.js';
 import { keysOf } from '../clients/shard-keys.js';
 import { ClockWorld, EARLY_MS_MAX, HOUR_MS, newWorld, OUTAGE_MS, SHARDS } from '../worlds/clock-world.js';
 
-describe.each([HOUR_MS, -HOUR_MS])('E106 with one clock off by %i ms and another node down', (offMs) => {
+describe.each([HOUR_MS, -HOUR_MS])('with one clock off by %i ms and another node down', (offMs) => {
   test('keys keep their time when the node with that clock restarts, and when the clock is corrected', () => {
     const world = newWorld();
     const before = world.setKeys();
@@ -65,7 +65,7 @@ describe.each([HOUR_MS, -HOUR_MS])('E106 with one clock off by %i ms and another
   });
 });
 
-test('E106 a machine that runs most of the processes has one vote', () => {
+test('a machine that runs most of the processes has one vote', () => {
   const world = new ClockWorld(SHARDS, 4, undefined, { nodes: 5, skipsBootstrap: true });
   const shared = world.cluster.machines.slice(2);
   for (const machine of shared) {
@@ -81,7 +81,7 @@ test('E106 a machine that runs most of the processes has one vote', () => {
   check();
 });
 
-test('E106 a machine whose node was replaced has one vote', () => {
+test('a machine whose node was replaced has one vote', () => {
   const world = newWorld();
   world.set('repair.afterMs', 'off');
   const check = world.setKeys();
@@ -94,7 +94,7 @@ test('E106 a machine whose node was replaced has one vote', () => {
   check();
 });
 
-test('E106 in a cluster where most nodes share no shard, a restart of all nodes counts the outage', () => {
+test('in a cluster where most nodes share no shard, a restart of all nodes counts the outage', () => {
   const world = newWorld(9);
   const check = world.setKeys();
   for (const index of [1, 2, 3, 4]) world.at(index).clock.wallOffsetMs = HOUR_MS;

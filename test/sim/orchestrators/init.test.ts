@@ -21,7 +21,7 @@ function clusterIds(world: DoctorWorld): string[] {
   return [...new Set(running.map((machine) => world.cluster.status(machine)?.clusterId ?? ''))];
 }
 
-test('E242 init waits for every node, creates one cluster with all of them, and then changes nothing', async () => {
+test('init waits for every node, creates one cluster with all of them, and then changes nothing', async () => {
   const world = new DoctorWorld(1, 1, { nodes: 5, skipsBootstrap: true });
   const late = world.cluster.machines.slice(3);
   for (const machine of late) world.cluster.crash(machine, 'kill');
@@ -40,7 +40,7 @@ test('E242 init waits for every node, creates one cluster with all of them, and 
   });
 });
 
-test('E242 init creates no second cluster while the members are down, even if it is not told about them', async () => {
+test('init creates no second cluster while the members are down, even if it is not told about them', async () => {
   const world = new DoctorWorld(1, 2, { nodes: 5 });
   const { cluster } = world;
   const [clusterId] = clusterIds(world);
@@ -60,7 +60,7 @@ test('E242 init creates no second cluster while the members are down, even if it
   expect((await init(world, 5, '10s')).out).toBe(`cluster ${clusterId} already exists\n`);
 });
 
-test('E279 init creates no second cluster from empty servers while its record of the first one exists', async () => {
+test('init creates no second cluster from empty servers while its record of the first one exists', async () => {
   const directory = mkdtempSync(path.join(tmpdir(), 'quorate-record-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
   const record = path.join(directory, 'cluster-id');

@@ -35,7 +35,7 @@ function untilMembers(world: PlainWorld, ...ids: number[]): void {
   expect(world.cluster.failure).toBeNull();
 }
 
-test('E245 the three nodes of a cluster lose their volumes in turn, each as soon as the previous one is ready', () => {
+test('the three nodes of a cluster lose their volumes in turn, each as soon as the previous one is ready', () => {
   const world = new PlainWorld(2, 1);
   const keys = world.fill('key', 200);
   const contents = world.contents(keys);
@@ -61,7 +61,7 @@ const STEPS: Record<string, (state: MetaState) => boolean> = {
   removing: ({ plans }) => plans.some(({ kind }) => kind === 'remove'),
 };
 
-test.each(Object.keys(STEPS))('E245 a replacement survives crashes at the step "%s"', (step) => {
+test.each(Object.keys(STEPS))('a replacement survives crashes at the step "%s"', (step) => {
   const world = new PlainWorld(1, 2);
   const { cluster } = world;
   const keys = world.fill('key', 50);
@@ -76,7 +76,7 @@ test.each(Object.keys(STEPS))('E245 a replacement survives crashes at the step "
   expect(world.contents(keys)).toBe(contents);
 });
 
-test('E245 a replacement that loses its volume too is replaced along with the first node', () => {
+test('a replacement that loses its volume too is replaced along with the first node', () => {
   const world = new PlainWorld(2, 3);
   const keys = world.fill('key', 50);
   const contents = world.contents(keys);
@@ -89,7 +89,7 @@ test('E245 a replacement that loses its volume too is replaced along with the fi
   expect(world.contents(keys)).toBe(contents);
 });
 
-test('E245 a drained node whose volume was deleted is removed when its address is used again', () => {
+test('a drained node whose volume was deleted is removed when its address is used again', () => {
   const world = new PlainWorld(1, 4, { nodes: 4 });
   world.manage({ action: 'drain', node: 4 });
   world.settle(({ nodes }) => nodes[3]?.state === 'drained');
@@ -97,7 +97,7 @@ test('E245 a drained node whose volume was deleted is removed when its address i
   untilMembers(world, 1, 2, 3, 5);
 });
 
-test.each(['adding', 'switching'])('E246 the old node returns with its data at the step "%s"', (step) => {
+test.each(['adding', 'switching'])('the old node returns with its data at the step "%s"', (step) => {
   const world = new PlainWorld(3, 5);
   const keys = world.fill('key', 50);
   const contents = world.contents(keys);
@@ -109,7 +109,7 @@ test.each(['adding', 'switching'])('E246 the old node returns with its data at t
   expect(world.contents(keys)).toBe(contents);
 });
 
-test('E246 the old node returns after it was forgotten, and joins as a new node', () => {
+test('the old node returns after it was forgotten, and joins as a new node', () => {
   const world = new PlainWorld(1, 6);
   const keys = world.fill('key', 50);
   const contents = world.contents(keys);
@@ -126,34 +126,31 @@ test('E246 the old node returns after it was forgotten, and joins as a new node'
   expect(world.contents(keys)).toBe(contents);
 });
 
-test.each([3, 5])(
-  'E246 a shard that lost two volumes of %i nodes waits until one of them returns',
-  (nodes) => {
-    const world = new PlainWorld(1, 7, { nodes });
-    const keys = world.fill('key', 50);
-    const contents = world.contents(keys);
-    const lost = world
-      .shard(1)
-      .replicas.slice(0, 2)
-      .map(({ node }) => node);
-    const machines = lost.map((node) => world.machineOf(node));
-    const empty = machines.map((machine) => loseVolume(world, machine));
-    world.run(SOON_MS);
-    expect(stateOf(world).shards[0]?.replicas.map(({ node }) => node)).toEqual(expect.arrayContaining(lost));
-    expect(members(world)).toEqual(expect.arrayContaining(lost));
+test.each([3, 5])('a shard that lost two volumes of %i nodes waits until one of them returns', (nodes) => {
+  const world = new PlainWorld(1, 7, { nodes });
+  const keys = world.fill('key', 50);
+  const contents = world.contents(keys);
+  const lost = world
+    .shard(1)
+    .replicas.slice(0, 2)
+    .map(({ node }) => node);
+  const machines = lost.map((node) => world.machineOf(node));
+  const empty = machines.map((machine) => loseVolume(world, machine));
+  world.run(SOON_MS);
+  expect(stateOf(world).shards[0]?.replicas.map(({ node }) => node)).toEqual(expect.arrayContaining(lost));
+  expect(members(world)).toEqual(expect.arrayContaining(lost));
 
-    returnVolume(world, must(machines[0], 'machine'), must(empty[0], 'machine'));
-    world.until('replaced', 2 * SOON_MS, () =>
-      members(world).length === nodes && !members(world).includes(lost[1] ?? 0)
-        ? null
-        : JSON.stringify(stateOf(world)),
-    );
-    world.settle(() => true);
-    expect(world.contents(keys)).toBe(contents);
-  },
-);
+  returnVolume(world, must(machines[0], 'machine'), must(empty[0], 'machine'));
+  world.until('replaced', 2 * SOON_MS, () =>
+    members(world).length === nodes && !members(world).includes(lost[1] ?? 0)
+      ? null
+      : JSON.stringify(stateOf(world)),
+  );
+  world.settle(() => true);
+  expect(world.contents(keys)).toBe(contents);
+});
 
-test('E246 if the lost volumes never return, recovering the shard completes both replacements', () => {
+test('if the lost volumes never return, recovering the shard completes both replacements', () => {
   const world = new PlainWorld(1, 10, { nodes: 5 });
   const keys = world.fill('key', 50);
   const contents = world.contents(keys);
@@ -166,7 +163,7 @@ test('E246 if the lost volumes never return, recovering the shard completes both
   expect(world.contents(keys)).toBe(contents);
 });
 
-test('E246 with repair.afterMs off, the new node waits for an operator', () => {
+test('with repair.afterMs off, the new node waits for an operator', () => {
   const world = new PlainWorld(1, 8);
   world.set('repair.afterMs', 'off');
   const empty = loseVolume(world, world.machineOf(3));
@@ -175,7 +172,7 @@ test('E246 with repair.afterMs off, the new node waits for an operator', () => {
   expect(world.cluster.status(empty)?.missing.join()).toContain('quorate node remove 3');
 });
 
-test("E247 a member that moves to another member's address doesn't replace it", () => {
+test("a member that moves to another member's address doesn't replace it", () => {
   const world = new PlainWorld(2, 9, { nodes: 5 });
   const { cluster } = world;
   const [down, moved] = [world.machineOf(1), world.machineOf(5)];
@@ -201,7 +198,7 @@ function expectReadyAt(world: PlainWorld, moved: Machine, { settings }: Machine)
   expect(cluster.failure).toBeNull();
 }
 
-test("E303 a member that moves to a replaced node's address doesn't wait for that node's replicas", () => {
+test("a member that moves to a replaced node's address doesn't wait for that node's replicas", () => {
   const world = new PlainWorld(1, 11, { nodes: 5, replicas: 5 });
   const [lost, moved] = [world.machineOf(3), world.machineOf(5)];
   const empty = loseVolume(world, lost);
@@ -211,7 +208,7 @@ test("E303 a member that moves to a replaced node's address doesn't wait for tha
   expectReadyAt(world, moved, lost);
 });
 
-test("E303 a replaced node that returns at a failed node's address doesn't wait for that node's replicas", () => {
+test("a replaced node that returns at a failed node's address doesn't wait for that node's replicas", () => {
   const world = new PlainWorld(1, 12, { nodes: 5, replicas: 5 });
   const [lost, moved] = [world.machineOf(3), world.machineOf(5)];
   world.cluster.leaveOut(lost);

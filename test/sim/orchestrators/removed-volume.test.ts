@@ -10,7 +10,7 @@ function untilRejected(world: PlainWorld, machine: Machine): void {
   world.cluster.failure = null;
 }
 
-test("E248 a removed node's volume joins as a new node only with rejoinIfRemoved, and survives crashes", () => {
+test("a removed node's volume joins as a new node only with rejoinIfRemoved, and survives crashes", () => {
   const world = new PlainWorld(4, 1, { nodes: 4 });
   const { cluster } = world;
   const keys = world.fill('key', 100);

@@ -10,7 +10,7 @@ function states(world: DoctorWorld): string {
   return (world.look()?.nodes ?? []).map(({ state }) => state).join(' ');
 }
 
-test('E243 several nodes are drained and removed, and repeating a command changes nothing', async () => {
+test('several nodes are drained and removed, and repeating a command changes nothing', async () => {
   const world = new DoctorWorld(3, 1, { nodes: 5 });
   const keys = world.fill('key', 100);
   const contents = world.contents(keys);
@@ -28,7 +28,7 @@ test('E243 several nodes are drained and removed, and repeating a command change
   expect(world.contents(keys)).toBe(contents);
 });
 
-test('E243 a node that is down is drained too, and the command outlasts the coordinator', async () => {
+test('a node that is down is drained too, and the command outlasts the coordinator', async () => {
   const world = new DoctorWorld(3, 2, { nodes: 5 });
   const { cluster } = world;
   const keys = world.fill('key', 100);
@@ -48,7 +48,7 @@ test('E243 a node that is down is drained too, and the command outlasts the coor
   expect(world.contents(keys)).toBe(contents);
 });
 
-test('E244 a mistyped host or too few hosts change nothing, and a rollback puts drained nodes back', async () => {
+test('a mistyped host or too few hosts change nothing, and a rollback puts drained nodes back', async () => {
   const world = new DoctorWorld(1, 3, { nodes: 5 });
   for (const action of ['drain', 'remove']) {
     const rejected = async (hosts: string, why: string): Promise<void> => {
@@ -78,7 +78,7 @@ test('E244 a mistyped host or too few hosts change nothing, and a rollback puts 
   expect(states(world)).toBe('up up up up up');
 });
 
-test('E243 a request that races with another plan is repeated, and an abort by an operator ends the command', async () => {
+test('a request that races with another plan is repeated, and an abort by an operator ends the command', async () => {
   const world = new DoctorWorld(2, 5, { nodes: 4 });
   const coordinator = world.leaderOf(0);
   const send = (request: AdminRequest): void =>

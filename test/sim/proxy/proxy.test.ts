@@ -21,12 +21,12 @@ function start(...options: ConstructorParameters<typeof ProxyWorld>) {
   return { world, client };
 }
 
-it.each(Object.entries(PROXY_SCENARIOS))('E409 E412 the scenario %s holds', (_, scenario) => {
+it.each(Object.entries(PROXY_SCENARIOS))('the scenario %s holds', (_, scenario) => {
   expect(() => scenario(1)).not.toThrow();
 });
 
 describe('moving a connection', () => {
-  it.each(['kill', 'pause', 'partition'])('E408 runs each command once after a %s', (fault) => {
+  it.each(['kill', 'pause', 'partition'])('runs each command once after a %s', (fault) => {
     const { world, client } = start();
     client.send(...repeat(3000, 'INCR n'));
     world.stepUntil('some replies', 10_000, () => client.replies.length > 500);
@@ -38,7 +38,7 @@ describe('moving a connection', () => {
     expect(world.usedMachine.name).not.toBe(machine.name);
   });
 
-  it('E408 counts inline, empty, unknown, oversized and rejected commands as the node does', () => {
+  it('counts inline, empty, unknown, oversized and rejected commands as the node does', () => {
     const { world, client } = start({ commandBytesMax: 2000 });
     world.replyBytesLeft = 10;
     client.stream.write(Buffer.from('\r\n*0\r\nINCR n\n*-1\r\n"sess\\x69on" RELEASE\r\n'));
@@ -107,22 +107,19 @@ describe('moving a connection', () => {
     expect(world.metric('sessions_total')).toBe(3);
   });
 
-  it.each([false, true])(
-    'E410 continues a partly sent reply unless it has changed (changed: %s)',
-    (isChanged) => {
-      const { world, client } = start({ heldReplyBytesMax: 1000 });
-      const value = 'v'.repeat(20_000);
-      client.ask(`SET k ${value}`);
-      world.loseReplies(client, ['GET k', 'PING'], 5000);
-      if (isChanged) world.ask(['SETRANGE', 'k', '10', 'w']);
-      world.failOver();
-      expect([client.isClosed, client.replies]).toEqual([isChanged, isChanged ? [] : [value, 'PONG']]);
-    },
-  );
+  it.each([false, true])('continues a partly sent reply unless it has changed (changed: %s)', (isChanged) => {
+    const { world, client } = start({ heldReplyBytesMax: 1000 });
+    const value = 'v'.repeat(20_000);
+    client.ask(`SET k ${value}`);
+    world.loseReplies(client, ['GET k', 'PING'], 5000);
+    if (isChanged) world.ask(['SETRANGE', 'k', '10', 'w']);
+    world.failOver();
+    expect([client.isClosed, client.replies]).toEqual([isChanged, isChanged ? [] : [value, 'PONG']]);
+  });
 });
 
 describe('the state that carries over', () => {
-  it('E409 includes the login, name, version and database, but no failed change', () => {
+  it('includes the login, name, version and database, but no failed change', () => {
     const { world, client } = start();
     client.ask(
       ALICE,
@@ -153,7 +150,7 @@ describe('the state that carries over', () => {
     [['WATCH first', 'INCR first', 'MULTI'], '[]'],
     [[`WATCH ${'k'.repeat(70_000)}`, 'WATCH n', 'MULTI'], 'EXECABORT'],
     [['WATCH n', 'UNWATCH', 'MULTI'], '[1]'],
-  ])('E409 includes transaction %#', (commands, reply) => {
+  ])('includes transaction %#', (commands, reply) => {
     const { world, client } = start();
     client.ask(...commands);
     world.failOver();
@@ -270,7 +267,7 @@ describe('the state that carries over', () => {
     expect(monitor.isClosed).toBe(true);
   });
 
-  it('E409 includes tracking and CLIENT CACHING, and the cache is flushed', () => {
+  it('includes tracking and CLIENT CACHING, and the cache is flushed', () => {
     const { world, client } = start();
     client.ask('HELLO 3', 'CLIENT TRACKING ON OPTIN', 'CLIENT CACHING YES');
     world.failOver();
@@ -352,7 +349,7 @@ describe('the state that carries over', () => {
 });
 
 describe('an application that leaves', () => {
-  it.each(['BLPOP jobs 0', 'LPOP jobs'])('E411 loses no job to %s during a failover', (pop) => {
+  it.each(['BLPOP jobs 0', 'LPOP jobs'])('loses no job to %s during a failover', (pop) => {
     const { world, client } = start();
     expect(client.ask('RPUSH jobs a b c', pop)[1]).toContain('a');
     world.loseReplies(client, [pop]);
@@ -364,7 +361,7 @@ describe('an application that leaves', () => {
     expect(world.connect().ask('LRANGE jobs 0 -1')).toEqual(['[b c]']);
   });
 
-  it('E411 still has its commands run, up to a blocking one', () => {
+  it('still has its commands run, up to a blocking one', () => {
     const { world, client } = start();
     client.ask('RPUSH jobs a');
     client.send(...repeat(1500, 'INCR n'), 'LPOP jobs', ...repeat(1500, 'INCR n'), 'BLPOP none 0', 'INCR n');
@@ -379,26 +376,23 @@ describe('an application that leaves', () => {
     ['leaves', 0, 1],
     ['leaves', 11_000, 1],
     ['reads', 0, 0],
-  ])(
-    'E411 keeps an unread pop through a failover, and then %s (idle for %i ms)',
-    (action, idleMs, length) => {
-      const { world, client } = start();
-      client.ask(`RPUSH jobs ${'j'.repeat(100_000)}`);
-      client.stream.pause();
-      client.send('LPOP jobs');
-      world.run(300 + idleMs);
-      world.failOver();
-      if (action === 'reads') {
-        client.stream.resume();
-        client.take(1);
-      }
-      client.stream.destroy();
-      world.run(3000);
-      expect(world.number('LLEN', 'jobs')).toBe(length);
-    },
-  );
+  ])('keeps an unread pop through a failover, and then %s (idle for %i ms)', (action, idleMs, length) => {
+    const { world, client } = start();
+    client.ask(`RPUSH jobs ${'j'.repeat(100_000)}`);
+    client.stream.pause();
+    client.send('LPOP jobs');
+    world.run(300 + idleMs);
+    world.failOver();
+    if (action === 'reads') {
+      client.stream.resume();
+      client.take(1);
+    }
+    client.stream.destroy();
+    world.run(3000);
+    expect(world.number('LLEN', 'jobs')).toBe(length);
+  });
 
-  it('E411 has the commands behind an undelivered pop run once if the node dies too', () => {
+  it('has the commands behind an undelivered pop run once if the node dies too', () => {
     const { world, client } = start();
     client.ask('RPUSH jobs a');
     world.replyBytesLeft = 20;
@@ -413,7 +407,7 @@ describe('an application that leaves', () => {
   it.each([
     [false, ':1\r\n$1\r\na\r\n', 0],
     [true, ':1\r\n$', 1],
-  ])('E411 gets a pop after closing its sending side, unless it is gone (%s)', (isGone, expected, length) => {
+  ])('gets a pop after closing its sending side, unless it is gone (%s)', (isGone, expected, length) => {
     const { world } = start();
     let text = '';
     const stream = {
@@ -444,7 +438,7 @@ describe('an application that leaves', () => {
     expect(world.metric('sessions_total')).toBeLessThanOrEqual(1 + 1024 / 16);
   });
 
-  it.each(['QUIT', 'BLPOP jobs 0'])('E413 holds no session after it has left during %s', (last) => {
+  it.each(['QUIT', 'BLPOP jobs 0'])('holds no session after it has left during %s', (last) => {
     const { world, client } = start();
     client.stream.destroy();
     const clients = upTo(20).map(() => world.connect());
@@ -463,7 +457,7 @@ describe('an application that leaves', () => {
 });
 
 describe('limits', () => {
-  it('E412 closes a connection after the timeout, except with a command that blocks forever', () => {
+  it('closes a connection after the timeout, except with a command that blocks forever', () => {
     const { world, client } = start({ timeoutMs: 3000 });
     const worker = world.connect();
     worker.send('BLPOP jobs 0');

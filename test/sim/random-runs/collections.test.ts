@@ -12,7 +12,7 @@ test.each([
   { hasPauses: false, hasTier: false, marks: ['collection_scan_continued', 'leader_deposed'] },
   { hasPauses: true, hasTier: false, marks: ['collection_scan_continued', 'leadership_transferred'] },
   { hasPauses: true, hasTier: true, marks: ['demoted', 'cold_read'] },
-])('E187 replicas agree with the model (pauses: $hasPauses, cold tier: $hasTier)', ({ marks, ...swarm }) => {
+])('replicas agree with the model (pauses: $hasPauses, cold tier: $hasTier)', ({ marks, ...swarm }) => {
   const missing = new Set(['collection_checked', 'snapshot_installed', ...marks]);
   // Code changes affect which seed reaches which situation, so run seeds until every situation has been reached.
   for (let seed = 1; seed <= seedsToPlay(1, 40) || (seed <= SEEDS_MAX && missing.size > 0); seed++) {

@@ -24,7 +24,7 @@ const FAULTS: readonly FaultKind[] = [
   'membership',
 ];
 
-test('E77 E78 E82 plans finish without data loss while coordinators are killed, partitioned and contradicted', () => {
+test('plans finish without data loss while coordinators are killed, partitioned and contradicted', () => {
   let begun = 0;
   let changed = 0;
   for (const seed of SEEDS) {

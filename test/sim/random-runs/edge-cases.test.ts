@@ -64,14 +64,14 @@ function play(seeds: readonly number[], faults: readonly FaultKind[], swarm: Par
   return sums;
 }
 
-test('E107 pipelines of a connection keep their order through leader changes, re-routing and forwarding', () => {
+test('pipelines of a connection keep their order through leader changes, re-routing and forwarding', () => {
   const sums = play([107, 1107, 2107], ['isolate_leader', 'strike_election', 'partition']);
   expect(sums.elections).toBeGreaterThan(10);
   expect(sums.acknowledged).toBeGreaterThan(1000);
   expect(sums.sdkOk).toBeGreaterThan(500);
 });
 
-test('E69 E71 E117 INCR and SET NX apply at most once, and never if rejected, whichever link, leader or node fails', () => {
+test('INCR and SET NX apply at most once, and never if rejected, whichever link, leader or node fails', () => {
   // Each of these seeds fails if the gateway resends a write after its link breaks.
   const sums = play([69, 1117, 2069], ['isolate_leader', 'partition', 'bad_network']);
   // Both kinds of reply that the history checker verifies occurred.
@@ -81,26 +81,26 @@ test('E69 E71 E117 INCR and SET NX apply at most once, and never if rejected, wh
   expect(sums.sdkRejected).toBeGreaterThan(10);
 });
 
-test('E51 E56 crashes between checkpoint and log: every command counts once, and replicas agree at every index', () => {
+test('crashes between checkpoint and log: every command counts once, and replicas agree at every index', () => {
   const sums = play([51, 1051, 2056], ['crash', 'crash_all', 'long_crash']);
   expect(sums.crashes).toBeGreaterThan(10);
   expect(sums.checkpoints).toBeGreaterThan(10);
 });
 
-test('E35 the cluster keeps serving when one node has a slow or failing disk, and the node recovers', () => {
+test('the cluster keeps serving when one node has a slow or failing disk, and the node recovers', () => {
   const sums = play([35, 1035], ['slow_disk', 'disk_error']);
   expect(sums.crashes).toBeGreaterThan(2);
   expect(sums.acknowledged).toBeGreaterThan(800);
 });
 
-test('E122 SCAN returns every key that exists throughout the scan, across leader changes and while the table grows', () => {
+test('SCAN returns every key that exists throughout the scan, across leader changes and while the table grows', () => {
   const sums = play([122, 1122, 2122, 3122, 4122], ['isolate_leader', 'strike_election', 'crash'], {
     clients: { resp: 1, sdk: 1, scanners: 1 },
   });
   expect(sums.walksAcrossElections).toBeGreaterThan(5);
 });
 
-test('E21 E22 E113 paused processes behave correctly when they resume with a backlog of messages', () => {
+test('paused processes behave correctly when they resume with a backlog of messages', () => {
   const sums = play([22, 1022, 2022], ['pause']);
   expect(sums.crashes).toBe(0);
   // Leaders were paused long enough to be deposed, and discovered it when they resumed.
@@ -108,33 +108,33 @@ test('E21 E22 E113 paused processes behave correctly when they resume with a bac
   expect(sums.acknowledged).toBeGreaterThan(1000);
 });
 
-test('E20 leadership transfers under load lose nothing, and the group keeps serving', () => {
+test('leadership transfers under load lose nothing, and the group keeps serving', () => {
   const sums = play([20, 1020], ['transfer']);
   expect(sums.marks.get('leadership_transferred') ?? 0).toBeGreaterThan(5);
   expect(sums.crashes).toBe(0);
   expect(sums.acknowledged).toBeGreaterThan(800);
 });
 
-test('E58 E62 E103 if a disk loses or corrupts synced data, its replicas become suspect and the others serve', () => {
+test('if a disk loses or corrupts synced data, its replicas become suspect and the others serve', () => {
   const sums = play([58, 62, 1062, 2062], [...DAMAGE_KINDS, 'crash']);
   expect(sums.marks.get('suspect_found') ?? 0).toBeGreaterThan(2);
   expect(sums.acknowledged).toBeGreaterThan(1500);
 });
 
-test('E63 E64 E65 full disks, failed writes and slow fsyncs stop nodes without false acknowledgments, and the cluster recovers', () => {
+test('full disks, failed writes and slow fsyncs stop nodes without false acknowledgments, and the cluster recovers', () => {
   const sums = play([63, 64, 65], ['disk_full', 'fsync_error', 'disk_error', 'slow_fsync']);
   expect(sums.marks.get('ended_for_full_disk') ?? 0).toBeGreaterThan(0);
   expect(sums.marks.get('ended_for_failed_write') ?? 0).toBeGreaterThan(0);
   expect(sums.acknowledged).toBeGreaterThan(1000);
 });
 
-test('E104 repeated power loss under load leaves no replica suspect', () => {
+test('repeated power loss under load leaves no replica suspect', () => {
   const sums = play([104, 1104], ['crash_all', 'strike_acknowledgement']);
   expect(sums.crashes).toBeGreaterThan(15);
   expect(sums.marks.get('suspect_found') ?? 0).toBe(0);
 });
 
-test('E88 E106 a clock jump of seconds or years expires no key early, because leaders follow the majority', () => {
+test('a clock jump of seconds or years expires no key early, because leaders follow the majority', () => {
   // Seed 106 fails if offsets are stored relative to the wall clock that jumps.
   const sums = play([106, 1106, 2106], ['clock_jump', 'clock', 'clock_drift', 'transfer']);
   // The jumps also lasted long enough for leaders to step down.
@@ -142,7 +142,7 @@ test('E88 E106 a clock jump of seconds or years expires no key early, because le
   expect(sums.acknowledged).toBeGreaterThan(1000);
 });
 
-test('E36 E39 concurrent membership changes under load and leader failures keep a single quorum, and all finish', () => {
+test('concurrent membership changes under load and leader failures keep a single quorum, and all finish', () => {
   const sums = play(
     [36, 39, 1039, 2036],
     ['membership', 'membership', 'membership', 'isolate_leader', 'crash'],

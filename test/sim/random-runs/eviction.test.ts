@@ -20,7 +20,7 @@ const SWARM: Partial<Swarm> = {
 test.each([
   [1, { bytesMax: 0, itemsMax: 4 }],
   [2, { bytesMax: 3600, itemsMax: 0 }],
-])('E92 replicas stay equal under pressure and faults (seed %i)', (seed, memory) => {
+])('replicas stay equal under pressure and faults (seed %i)', (seed, memory) => {
   const report = runSimulation({
     seed,
     steps: 2500,

@@ -34,7 +34,7 @@ function play(seed: number, sessions: boolean, totals: CountTotals): RunReport {
   });
 }
 
-test('E69 E109 with sessions, increments apply once across leader failures, and fewer have an unknown outcome', () => {
+test('with sessions, increments apply once across leader failures, and fewer have an unknown outcome', () => {
   const withSessions = new CountTotals();
   const without = new CountTotals();
   for (const seed of [1069, 2069, 3069]) {

@@ -12,7 +12,7 @@ import { runSimulation } from './run.js';
 
 const SEEDS_MAX = 40;
 
-test('E220 random slot migrations under faults lose nothing, and leave nothing behind', () => {
+test('random slot migrations under faults lose nothing, and leave nothing behind', () => {
   const runs = Object.entries(SLOT_MIGRATION_RUNS);
   const seeds = seedsToPlay(2, 200);
   const missing = new Set<Mark>(['database_flushed', 'collection_scan_continued']);

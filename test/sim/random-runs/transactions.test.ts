@@ -9,7 +9,7 @@ import { nodeUnderTest } from '../worlds/node-under-test.js';
 import { runSimulation } from './run.js';
 
 test.each(['crashes', 'moving', 'batches', 'full'] as const)(
-  'E230 transactions across shards keep their sums, form no cycle, and leave no lock: %s',
+  'transactions across shards keep their sums, form no cycle, and leave no lock: %s',
   (name) => {
     let batched = 0;
     for (let seed = 1; seed <= seedsToPlay(1, 60); seed++) {

@@ -8,7 +8,7 @@ import { KNOWN_VERSIONS } from '../../../src/foundation/base/index.js';
 import { CountingEngine, CountTotals } from '../clients/counting-engine.js';
 import { NEXT_VERSION, Upgrade } from '../worlds/upgrade-cluster.js';
 
-test('E125 clusters upgrade to the next version under faults, and nothing is lost', () => {
+test('clusters upgrade to the next version under faults, and nothing is lost', () => {
   const totals = new CountTotals();
   let raised = 0;
   let rejections = 0;

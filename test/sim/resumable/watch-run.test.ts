@@ -8,7 +8,7 @@ import { ProxyWorld } from '../worlds/proxy-world.js';
 import { runWatches } from './watch-run.js';
 
 test.each(Array.from({ length: seedsToPlay(1, 40) }, (_, i) => i + 1))(
-  'E304 EXEC returns nil if a watched key has changed, and commits otherwise (seed %i)',
+  'EXEC returns nil if a watched key has changed, and commits otherwise (seed %i)',
   (seed) => {
     const { committed, aborted } = runWatches(seed);
     expect(Math.min(committed, aborted)).toBeGreaterThan(10);

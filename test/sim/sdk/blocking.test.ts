@@ -98,7 +98,7 @@ test(
 );
 
 test(
-  "E306 a client's waiting pops keep their order if they can't be sent at once",
+  "a client's waiting pops keep their order if they can't be sent at once",
   playing(async (cache, world) => {
     const jobs = ['a', 'b', 'c', 'd', 'e', 'f'];
     // A new client has no stream yet. The second time, the pops wait for the earlier call on their key.

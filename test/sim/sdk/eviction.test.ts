@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { gate, playing, type CacheWorld } from '../worlds/cache-world.js';
 
 test(
-  'E451 every kind of lease outlasts the other keys through a split and a failover, and a loaded value does not',
+  'every kind of lease outlasts the other keys through a split and a failover, and a loaded value does not',
   playing(
     async (cache, world) => {
       // Under this policy, the leases would be the first to go.

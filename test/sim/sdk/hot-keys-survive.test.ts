@@ -48,22 +48,22 @@ const readNear: Step = (cache) => {
 };
 
 describe.each(['lru', 'lfu'])('with %s, hot keys survive', (policy) => {
-  test('E435 a first limit', keepsHotKeys(policy, readHot));
+  test('a first limit', keepsHotKeys(policy, readHot));
 
   test(
-    'E436 if they are read behind a write',
+    'if they are read behind a write',
     keepsHotKeys(policy, (_, world) => world.ask(['SET', 'other', '1'], ...HOT.map((key) => ['GET', key]))),
   );
 
   test(
-    'E436 if they are read by a script that may write',
+    'if they are read by a script that may write',
     keepsHotKeys(policy, (_, world) =>
       world.ask(['EVAL', "for _, key in ipairs(KEYS) do redis.call('GET', key) end", `${HOT_COUNT}`, ...HOT]),
     ),
   );
 
   test(
-    'E436 if they are read at a follower, and the group still quiesces',
+    'if they are read at a follower, and the group still quiesces',
     keepsHotKeys(policy, async (_, world) => {
       const follower = must(
         world.cluster.machines.find((machine) => machine !== world.leaderOf(1)),
@@ -76,7 +76,7 @@ describe.each(['lru', 'lfu'])('with %s, hot keys survive', (policy) => {
   );
 
   test(
-    'E436 if all other keys are then exported or inspected',
+    'if all other keys are then exported or inspected',
     keepsHotKeys(policy, readHot, async (cache) => {
       const others = Array.from({ length: 800 }, (_, i) => `old:${i}`);
       for (let round = 0; round < 3; round++) {
@@ -86,15 +86,15 @@ describe.each(['lru', 'lfu'])('with %s, hot keys survive', (policy) => {
     }),
   );
 
-  test('E436 if they are read from a near cache', keepsHotKeys(policy, readNear));
+  test('if they are read from a near cache', keepsHotKeys(policy, readNear));
 
   test(
-    'E437 a failover',
+    'a failover',
     keepsHotKeys(policy, readHot, (_, world) => world.cluster.crash(world.leaderOf(1), 'kill')),
   );
 
   test(
-    'E437 a rolling restart',
+    'a rolling restart',
     keepsHotKeys(policy, readHot, async (_, world) => {
       for (const machine of world.cluster.machines) {
         world.cluster.crash(machine, 'kill');
@@ -106,17 +106,17 @@ describe.each(['lru', 'lfu'])('with %s, hot keys survive', (policy) => {
   );
 
   test(
-    'E438 a split',
+    'a split',
     keepsHotKeys(policy, readHot, (_, world) => world.split(1)),
   );
 
   test(
-    'E438 a split and a merge',
+    'a split and a merge',
     keepsHotKeys(policy, readHot, (_, world) => world.merge(1, world.split(1))),
   );
 
   test(
-    'E438 a split that moves thousands of them in one entry',
+    'a split that moves thousands of them in one entry',
     playing(
       async (_, world) => {
         world.set('eviction.policy', policy);

@@ -14,7 +14,7 @@ test.each(['leader', 'follower'] as const)(
 );
 
 test.each(['leader', 'follower'] as const)(
-  "E423 a Redis connection's reads stay behind one that waits for a key to expire, through a %s",
+  "a Redis connection's reads stay behind one that waits for a key to expire, through a %s",
   (via) => pipelineFollowsExpiringKey(1, via),
 );
 

@@ -66,7 +66,7 @@ test(
 );
 
 test(
-  'E450 a write to a full cluster fails at once, and the calls behind it run',
+  'a write to a full cluster fails at once, and the calls behind it run',
   playing(
     async (cache, world) => {
       world.set('memory.maxItems', '4');

@@ -16,7 +16,7 @@ function place(world: CacheWorld, request: PlaceRequest): Promise<void> {
 }
 
 test(
-  'E218 writes that hit the fence or use an old map are retried, and are applied once in the primary shard',
+  'writes that hit the fence or use an old map are retried, and are applied once in the primary shard',
   playing(async (cache, world) => {
     const placing = place(world, { action: 'add', prefix: 'jobs:', shard: 1 });
     expect(world.shardOfKey('jobs:{a}')).not.toBe(1);

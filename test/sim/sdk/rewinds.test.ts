@@ -45,8 +45,8 @@ async function nextToken(cache: CacheClient): Promise<number> {
 }
 
 test.each([
-  ['E257 `shard recover` from a lagging replica', recoverFromLaggingReplica, { nodes: 7, seed: 3 }],
-  ['E258 a power loss on all nodes without fsync', losePower, { sync: false, seed: 1 }],
+  ['`shard recover` from a lagging replica', recoverFromLaggingReplica, { nodes: 7, seed: 3 }],
+  ['a power loss on all nodes without fsync', losePower, { sync: false, seed: 1 }],
 ])('%s: versions and tokens increase, and clients are told', (_name, rewind, options) => {
   const world = new CacheWorld({ shards: 1, ...options });
   return world.play(async () => {

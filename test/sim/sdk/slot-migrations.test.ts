@@ -147,7 +147,7 @@ describe('calls', () => {
     ['a split', (world: CacheWorld) => split(world, 12_000)],
     ['a merge', (world: CacheWorld) => merge(world, 1, 0)],
     ['a placement', (world: CacheWorld) => place(world, { action: 'add', prefix: 'a', shard: 1 })],
-  ])('E222 an increment whose response is lost before %s is applied once', (_, change) =>
+  ])('an increment whose response is lost before %s is applied once', (_, change) =>
     playing(
       async (other, world) => {
         const cache = await world.connect({ deadline: '1m', breaker: false });
@@ -172,7 +172,7 @@ describe('calls', () => {
   );
 
   test(
-    'E225 a clear removes every earlier key and keeps every later key',
+    'a clear removes every earlier key and keeps every later key',
     playing(async (cache, world) => {
       const keys = KEYS.slice(0, 12);
       await duringChanges(world, async () => {
@@ -223,7 +223,7 @@ describe('calls', () => {
 });
 
 test(
-  'E223 a lock whose key moves to a shard with lower versions is renewed, and the next token is higher',
+  'a lock whose key moves to a shard with lower versions is renewed, and the next token is higher',
   playing(
     async (cache, world) => {
       for (let i = 0; i < 20; i++) await cache.set('{a}busy', 'x');
@@ -246,7 +246,7 @@ test(
 );
 
 test(
-  'E227 a tagged value stays valid across slot migrations, and an invalidated one stays invalid',
+  'a tagged value stays valid across slot migrations, and an invalidated one stays invalid',
   playing(async (cache, world) => {
     const rows = cache.namespace('k');
     const ids = Array.from({ length: 20 }, (_, id) => id);
@@ -363,7 +363,7 @@ test.each([false, true])(
     }, ONE_SHARD)(),
 );
 
-describe('E224 scans return every key (exactly once for the SDK and KEYS)', () => {
+describe('scans return every key (exactly once for the SDK and KEYS)', () => {
   test(
     'wherever their cursors are when the keys move',
     playing(async (cache, world) => {

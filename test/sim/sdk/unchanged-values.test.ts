@@ -22,7 +22,7 @@ async function expectCode(code: string, calls: readonly (() => unknown)[]): Prom
 }
 
 test(
-  'E267 a string with an unpaired surrogate is rejected wherever it would become UTF-8',
+  'a string with an unpaired surrogate is rejected wherever it would become UTF-8',
   playing(async (cache) => {
     await expectCode('INVALID_ARGUMENT', [
       () => cache.set(HALF, 'v'),
@@ -59,7 +59,7 @@ test(
 );
 
 test(
-  'E267 a value that would read back as another value is rejected',
+  'a value that would read back as another value is rejected',
   playing(async (cache) => {
     const json = cache.list('k', { as: 'json' });
     await expectCode('INVALID_ARGUMENT', [
@@ -76,7 +76,7 @@ test(
 );
 
 test(
-  'E267 bytes that are not UTF-8 never read as a string',
+  'bytes that are not UTF-8 never read as a string',
   playing(async (cache) => {
     await cache.set(BINARY, BINARY);
     await cache.set('n:json', Uint8Array.of(0x22, 0xff, 0x22), { as: 'bytes' });
@@ -101,7 +101,7 @@ test(
 );
 
 test(
-  'E267 a watch reports a binary key under a name that no other key has',
+  'a watch reports a binary key under a name that no other key has',
   playing(async (cache) => {
     const watch = cache.watch({ as: 'string' });
     await watch.ready();
@@ -113,7 +113,7 @@ test(
 );
 
 test(
-  'E268 the error for a reply that cannot be decoded has everything that the command removed',
+  'the error for a reply that cannot be decoded has everything that the command removed',
   playing(async (cache) => {
     await cache.call('RPUSH', 'list', 'a', BINARY, 'c');
     await cache.call('RPUSH', 'json', '{"id":1}', BINARY);

@@ -36,7 +36,7 @@ test('a merge and a split run during a backup, and the backup has the shards as 
   expect(copy.contents(keys)).toBe(world.contents(keys));
 });
 
-test('E238 a backup during a paused slot migration has each key once', async () => {
+test('a backup during a paused slot migration has each key once', async () => {
   const world = new ReshardingWorld(2, 3, undefined, { nodes: 1 });
   const keys = world.fill('key:', 300, 1000);
   world.set('shards.copyBytesPerSecondMax', '20kb');

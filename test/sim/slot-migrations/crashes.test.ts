@@ -97,7 +97,7 @@ describe.each(SEEDS)('seed %i', (seed) => {
   const participants = seed > 1 ? PARTICIPANTS : (['coordinator', 'source', 'target', 'everyone'] as const);
 
   test.each(participants)(
-    'E220 a slot migration finishes without data loss if, at any step, it loses: %s',
+    'a slot migration finishes without data loss if, at any step, it loses: %s',
     (participant) => {
       const world = new World(seed);
       const { cluster } = world;
@@ -132,7 +132,7 @@ describe.each(SEEDS)('seed %i', (seed) => {
     },
   );
 
-  test('E220 an abort that races the commit either undoes the whole slot migration or comes too late', () => {
+  test('an abort that races the commit either undoes the whole slot migration or comes too late', () => {
     const world = new World(seed);
     const outcomes = new Set<string>();
     for (const step of ['sealed', 'sealed', 'prepared', 'prepared', 'committed'] as const) {
@@ -153,7 +153,7 @@ describe.each(SEEDS)('seed %i', (seed) => {
     { by: 'replaying the log', checkpointEntries: 100_000 },
     { by: 'a snapshot', checkpointEntries: 16 },
   ])(
-    'E221 a replica that missed splits and merges catches up by $by, and deletes retired shards',
+    'a replica that missed splits and merges catches up by $by, and deletes retired shards',
     ({ checkpointEntries }) => {
       const world = new World(seed, checkpointEntries);
       const { cluster } = world;

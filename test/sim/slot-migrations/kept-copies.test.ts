@@ -60,7 +60,7 @@ test.each([
   ['add', PREFIX, 'everyone'],
   ['remove', PREFIX, 'source'],
   ['remove', DATABASE, 'coordinator'],
-] as const)('E400 a plan to %s %j copies little twice if it loses: %s', (action, placed, victim) => {
+] as const)('a plan to %s %j copies little twice if it loses: %s', (action, placed, victim) => {
   const world = new World(3);
   if (action === 'remove') {
     world.beginPlacing({ action: 'add', ...placed, shard: 2 });
@@ -82,7 +82,7 @@ test.each([
   expect(world.copiedBytes / MOVING_BYTES).toBeLessThan(1.1);
 });
 
-test('E400 a kept copy follows a swap, and the changes that no source has tracked', () => {
+test('a kept copy follows a swap, and the changes that no source has tracked', () => {
   const world = new World(1);
   const keys = world.fillMany('key:', 600, 1000);
   world.beginPlacing({ action: 'add', ...PREFIX, shard: 1 });
@@ -107,7 +107,7 @@ test('E400 a kept copy follows a swap, and the changes that no source has tracke
   expect(world.copiedBytes / MOVING_BYTES).toBeLessThan(1.1);
 });
 
-test('E401 only an unfinished collection is copied again', () => {
+test('only an unfinished collection is copied again', () => {
   const world = new World(1);
   world.beginPlacing({ action: 'add', ...PREFIX, shard: 2 });
   world.finishPlacing();
@@ -127,7 +127,7 @@ test('E401 only an unfinished collection is copied again', () => {
   expect(world.copiedBytes).toBeLessThan(500_000);
 });
 
-test.each(['abort', 'FLUSHDB', 'SWAPDB 0 1'])('E402 a kept copy is dropped after: %s', (event) => {
+test.each(['abort', 'FLUSHDB', 'SWAPDB 0 1'])('a kept copy is dropped after: %s', (event) => {
   const world = new World(1);
   const keys = world.fillMany('key:', 600, 1000);
   const plan = world.beginPlacing({ action: 'add', ...DATABASE, shard: 1 });
@@ -146,7 +146,7 @@ test.each(['abort', 'FLUSHDB', 'SWAPDB 0 1'])('E402 a kept copy is dropped after
   expect(read()).toEqual(before);
 });
 
-test('E403 a move that fits still fits after all of its kept keys were replaced by others', () => {
+test('a move that fits still fits after all of its kept keys were replaced by others', () => {
   const world = new World(1);
   world.set('eviction.policy', 'none');
   world.set('memory.max', '4mb');
@@ -165,6 +165,6 @@ test('E403 a move that fits still fits after all of its kept keys were replaced 
   expect(world.number('DBSIZE')).toBe(keys.length);
 });
 
-test.each([1, 2, 3])('E404 random interruptions and writes leave the right data, seed %i', (seed) => {
+test.each([1, 2, 3])('random interruptions and writes leave the right data, seed %i', (seed) => {
   expect(runPlacement(seed)).toBeGreaterThan(2);
 });

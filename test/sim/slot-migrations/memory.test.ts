@@ -56,7 +56,7 @@ test('a split and a merge borrow memory and give it back, and no client notices'
 });
 
 test.each(['none', 'lru'])(
-  'E323 with the eviction policy %s, a shard that uses 90 percent of the memory splits and merges with all of its keys',
+  'with the eviction policy %s, a shard that uses 90 percent of the memory splits and merges with all of its keys',
   (policy) => {
     const world = limitedWorld(2, policy, 1);
     const keys = world.fillMany('key:', 3200, 1007);
@@ -96,7 +96,7 @@ test('a copy that does not fit is rejected, and a copy whose memory is taken by 
 });
 
 test.each(['none', 'lru'])(
-  "E323 with the eviction policy %s, no split starts if one moving slot doesn't fit twice",
+  "with the eviction policy %s, no split starts if one moving slot doesn't fit twice",
   (policy) => {
     const world = limitedWorld(1, policy, 1);
     for (const tag of ['{a}', '{b}']) world.fillMany(tag, 1500, 1000);

@@ -10,7 +10,7 @@ const BOUNDS: readonly Bounds[] = [
 ];
 
 test.each(BOUNDS.slice(0, seedsToPlay(1, BOUNDS.length)))(
-  'E220 the model always has one owner, loses no write and has increasing versions: %j',
+  'the model always has one owner, loses no write and has increasing versions: %j',
   (bounds) => {
     expect(checkModel(bounds)).toMatchObject({ violation: null, commits: bounds.slotMigrations });
   },

@@ -69,7 +69,7 @@ test.each([
 );
 
 test.each([false, true])(
-  'E370 a long pop is requeued once and in order, after its key has moved (redeliver: %s)',
+  'a long pop is requeued once and in order, after its key has moved (redeliver: %s)',
   (redelivers) => {
     const { world, client, list, untilRetired } = setUp(1, redelivers, 7);
     world.beginSlotMigration(merging(TARGET, SOURCE));
@@ -84,7 +84,7 @@ test.each([false, true])(
 test.each([
   ['has left', 30_000],
   ["doesn't read, even after the shutdown's timeout", 2000],
-])('E375 a node that shuts down requeues all pieces of a long pop whose client %s', (what, timeoutMs) => {
+])('a node that shuts down requeues all pieces of a long pop whose client %s', (what, timeoutMs) => {
   const { world, via, client, list } = setUp(1, false, 16);
   world.network.setQuality({ delayMs: [100, 100] });
   if (what === 'has left') client.destroy();
@@ -99,7 +99,7 @@ test.each([
   expect(list()).toBe(`[${Array.from({ length: 16 }, (_, i) => `a${i || ''}`).join(' ')} b c]`);
 });
 
-test('E376 a node tells the shard that it is alive while it fetches a long pop', () => {
+test('a node tells the shard that it is alive while it fetches a long pop', () => {
   const { world, via, client } = setUp(1, true);
   client.destroy();
   askRedis(world, via, ['RPUSH', 'q', ...Array.from({ length: 6 }, () => LARGE)]);

@@ -65,7 +65,7 @@ const RUNS = Array.from({ length: seedsToPlay(2, 60) }, (_, i) => ({
 }));
 
 test.each(RUNS)(
-  'E220 watches have no gaps, scans are complete and fencing tokens increase ($kind, seed $seed)',
+  'watches have no gaps, scans are complete and fencing tokens increase ($kind, seed $seed)',
   async ({ seed, kind }) => {
     const world = new CacheWorld({ seed, shards: 2, nodes: 4 });
     const { prng } = world;

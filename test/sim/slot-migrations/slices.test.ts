@@ -53,7 +53,7 @@ test.each([
 });
 
 test.each(['coordinator', 'source', 'everyone'] as const)(
-  'E324 a split keeps its finished slices if it loses: %s',
+  'a split keeps its finished slices if it loses: %s',
   (participant) => {
     const world = new World(1);
     const id = world.beginSlotMigration(splitting(1, 8192));
@@ -77,7 +77,7 @@ test.each(['coordinator', 'source', 'everyone'] as const)(
 );
 
 test.each(['copying', 'cleaning'] as const)(
-  'E324 an abort while %s leaves the finished slices in the new shard',
+  'an abort while %s leaves the finished slices in the new shard',
   async (phase) => {
     const world = new World(1, 1);
     const id = world.beginSlotMigration(splitting(1, 8192));
@@ -91,7 +91,7 @@ test.each(['copying', 'cleaning'] as const)(
   },
 );
 
-test('E325 a split finishes although databases are swapped every two seconds', () => {
+test('a split finishes although databases are swapped every two seconds', () => {
   const world = new World(1, 1);
   world.beginSlotMigration(splitting(1, 8192));
   for (let swaps = 0; swaps % 2 === 1 || openSlotMigration(world.state) !== undefined; swaps++) {
@@ -103,7 +103,7 @@ test('E325 a split finishes although databases are swapped every two seconds', (
   world.checkKeys();
 });
 
-test('E325 if constant swaps let no slice finish, the doctor says so', async () => {
+test('if constant swaps let no slice finish, the doctor says so', async () => {
   const world = new World(1, 1);
   world.beginSlotMigration(splitting(1, 8192));
   for (let swaps = 0; swaps < 1000 && world.migration.attempts < 6; swaps++) {
@@ -113,7 +113,7 @@ test('E325 if constant swaps let no slice finish, the doctor says so', async () 
   expect((await world.quorate('doctor')).out).toMatch(/the same keys 6 times: .*swapped/s);
 });
 
-test('E229 keys that are used together move in one slice, however often the copy is interrupted', () => {
+test('keys that are used together move in one slice, however often the copy is interrupted', () => {
   const world = new World(2, 1);
   // `foo` has slot 12182, and `a` has 15495.
   world.ask(['EVAL', "redis.call('INCR', KEYS[1]) redis.call('INCR', 'a')", '1', 'foo']);

@@ -58,7 +58,7 @@ async function positionOf(cache: CacheClient, options: { prefix?: string; key?: 
 }
 
 test.for(Array.from({ length: seedsToPlay(2, 30) }, (_, i) => i + 1))(
-  'E226 open and resumed watches get each event once and in order, while leaders are killed, seed %i',
+  'open and resumed watches get each event once and in order, while leaders are killed, seed %i',
   (seed) =>
     playing(
       async (cache, world) => {
@@ -108,7 +108,7 @@ test.for(Array.from({ length: seedsToPlay(2, 30) }, (_, i) => i + 1))(
 );
 
 test(
-  'E226 a watch gets resync only if a shard was retired before the watch had read all of its events',
+  'a watch gets resync only if a shard was retired before the watch had read all of its events',
   playing(
     async (cache, world) => {
       world.set('internal.retireAfterMs', '3000');

@@ -6,9 +6,9 @@ test('no reader sees a part of a flush, or of an MSET that races with it', () =>
   scenarios.flushRacesWrites(1));
 test('a flush through the proxy is atomic', () => scenarios.flushThroughProxy(1));
 test('flushes stay atomic and succeed during a split and a merge', () => scenarios.flushDuringMigrations(1));
-test('E231 if its node dies at any step, a flush empties all shards or none', () =>
+test('if its node dies at any step, a flush empties all shards or none', () =>
   scenarios.flushCoordinatorDies(1));
 test("while a shard has no majority, a flush deletes nothing, and doesn't lock the other shards", () =>
   scenarios.flushWithLostShard(1));
-test("E234 a steady load of transactions doesn't starve a flush of many shards", () =>
+test("a steady load of transactions doesn't starve a flush of many shards", () =>
   scenarios.flushAmongTransactions(1));

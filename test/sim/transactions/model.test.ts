@@ -37,7 +37,7 @@ const LONG_SCENARIOS: Record<string, Scenario> = {
 };
 
 test.each(Object.entries<Scenario>({ ...SCENARIOS, ...(IS_LONG ? LONG_SCENARIOS : {}) }))(
-  'E232 the model is strictly serializable, and ends without locks or records: %s',
+  'the model is strictly serializable, and ends without locks or records: %s',
   (_name, scenario) => {
     expect(checkModel(scenario)).toMatchObject({ violation: null, canSucceed: true });
   },

@@ -9,22 +9,22 @@ import {
   WAIT_SCENARIOS as scenarios,
 } from './wait-scenarios.js';
 
-test('E427 other connections pass a write that waits for memory, and its own connection does not', () =>
+test('other connections pass a write that waits for memory, and its own connection does not', () =>
   scenarios.othersPassMemoryWaiter(1));
 
-test('E430 a transaction does not lock the key of a write that waits for memory', () =>
+test('a transaction does not lock the key of a write that waits for memory', () =>
   scenarios.lockFollowsMemoryWaiter(1));
 
-test('E431 the wait for a lock follows the request’s timeout, and ends with a definite error', () =>
+test('the wait for a lock follows the request’s timeout, and ends with a definite error', () =>
   scenarios.lockWaitFollowsTimeout(1));
 
-test('E431 each transaction in a batch waits for a lock about as long as its own timeout allows', () =>
+test('each transaction in a batch waits for a lock about as long as its own timeout allows', () =>
   scenarios.batchMembersWaitForTheirOwnTimeouts(1));
 
-test('E433 other connections pass a command that waits for a lock at a leader that their node has not heard from', () =>
+test('other connections pass a command that waits for a lock at a leader that their node has not heard from', () =>
   scenarios.othersPassLockWaiterAtUnknownLeader(1));
 
-test('E432 an SDK call that waits for a lock ends with a definite error, and holds up no other client', async () => {
+test('an SDK call that waits for a lock ends with a definite error, and holds up no other client', async () => {
   const world = new TransactionWorld(1, 5, 10_000);
   const endpoints = lockForGood(world).map(({ settings }) => settings.grpc);
   await world.play(async () => {
@@ -48,7 +48,7 @@ test('E432 an SDK call that waits for a lock ends with a definite error, and hol
   });
 });
 
-test('E426 a call whose deadline is shorter than a tick waits for a lock that is released in time', async () => {
+test('a call whose deadline is shorter than a tick waits for a lock that is released in time', async () => {
   const world = new TransactionWorld(1);
   await world.play(async () => {
     const [locker, other] = [await world.connect(), await world.connect()];
@@ -64,7 +64,7 @@ test('E426 a call whose deadline is shorter than a tick waits for a lock that is
   });
 });
 
-test('E427 another SDK client passes a write that waits for memory', async () => {
+test('another SDK client passes a write that waits for memory', async () => {
   const world = new TransactionWorld(1, 3, 5_000);
   const letGrow = fillParticipant(world);
   onTestFinished(letGrow);

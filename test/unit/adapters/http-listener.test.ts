@@ -147,7 +147,7 @@ describe('the HTTP listener', () => {
     expect(receivedBytes).toBeLessThan(LARGE.length);
   });
 
-  it('E150 closes the oldest idle connection to admit a new one at the limit', async () => {
+  it('closes the oldest idle connection to admit a new one at the limit', async () => {
     const { bound } = await listen();
     const closed: number[] = [];
     const silent = Array.from({ length: CONNECTIONS_MAX }, () => connect(parseAddress(bound)));
@@ -179,7 +179,7 @@ describe('the HTTP listener', () => {
     for (const socket of sockets) socket.destroy();
   });
 
-  it("E294 unread responses to writes delay other clients only once they fill the node's memory", () => {
+  it("unread responses to writes delay other clients only once they fill the node's memory", () => {
     const memory = new ClientMemory(100_000, new InputBudget(1024, () => undefined), () => undefined);
     const unsent = new UnsentResponses(() => 1000, memory);
     const first = unsent.keep(500_000);

@@ -43,7 +43,7 @@ async function run(line: string, gone: readonly string[] = []): Promise<RanComma
 }
 
 describe('a context', () => {
-  it('E159 finds the cluster after the node that the user named is gone', async () => {
+  it('finds the cluster after the node that the user named is gone', async () => {
     expect((await run('context set shop --endpoint n1:1')).out).toBe('shop is the current context\n');
     expect((await run('node list')).code).toBe(0);
     const { code, asked } = await run('node list', ['n1:1']);

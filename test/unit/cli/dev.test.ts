@@ -211,7 +211,7 @@ describe('the directory', () => {
     expect(await findRunning(directory)).toBe(0);
   });
 
-  it('E274 is not blocked by a dev.json whose pid and port now belong to other programs', async (context) => {
+  it('is not blocked by a dev.json whose pid and port now belong to other programs', async (context) => {
     skipWithout('/proc', context);
     const server = createServer((socket) => socket.destroy());
     await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));

@@ -78,7 +78,7 @@ describe('addresses', () => {
     return { ...facts, nodes: facts.nodes.map((node) => (node.id === 2 ? { ...node, status } : node)) };
   };
 
-  it('E156 are reported once if no node answers there', () => {
+  it('are reported once if no node answers there', () => {
     expect(found(at2({}))).toEqual([`notice: node 2: ${problem}`]);
     expect(found(at2({ ready: false, missing: [problem] }))).toEqual([`problem: node 2: ${problem}`]);
   });
@@ -146,7 +146,7 @@ describe('the cluster', () => {
       ]);
   });
 
-  it('E140 names two nodes that both coordinate, and nodes that differ for a moment', () => {
+  it('names two nodes that both coordinate, and nodes that differ for a moment', () => {
     const said = (...coordinators: number[]): string[] => {
       const facts = makeFacts();
       const nodes = facts.nodes.map((node, i): NodeFacts => {

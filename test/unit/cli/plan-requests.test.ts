@@ -83,7 +83,7 @@ describe('plan requests', () => {
     ]);
   });
 
-  it('E124 shows what is lost by a recovery', async () => {
+  it('shows what is lost by a recovery', async () => {
     const losses = ['what was acknowledged behind entry 9 of shard 2 is gone'];
     const cluster = new FakeCluster(() => ({ plan: makePlan(0), problems: [], losses }));
     const words = ['shard', 'recover', '2', '--from', '5', '--dry-run'];
@@ -270,14 +270,14 @@ describe('several endpoints', () => {
     expect([code, probes]).toEqual([0, 4]);
   });
 
-  it('E159 come from QUORATE_ENDPOINTS when the command names none', async () => {
+  it('come from QUORATE_ENDPOINTS when the command names none', async () => {
     vi.stubEnv('QUORATE_ENDPOINTS', 'a:1,b:1');
     const none = await runCommand(['status'], new FakeCluster(() => GONE));
     vi.unstubAllEnvs();
     expect([none.code, none.err]).toEqual([5, expect.stringContaining('no response from a:1, b:1 (')]);
   });
 
-  it('E159 have defaults if none is given, and the first that responds is used', async () => {
+  it('have defaults if none is given, and the first that responds is used', async () => {
     const clusters: Record<string, string> = { 'b:1': 'c1', 'c:1': 'c2' };
     const cluster = new FakeCluster(({ address, method }) => {
       if (clusters[address] === undefined) return GONE;

@@ -36,7 +36,7 @@ const ADDRESSES = { grpc: 'h:1', peer: 'h:2', resp: 'h:3', respMoved: 'h:5', res
 const CLUSTER = { clusterId: 'c1', nodes: [{ id: 1, addresses: ADDRESSES }], shards: 16, replicas: 3 };
 
 describe('usage', () => {
-  it('E267 an argument whose invalid bytes Node.js has replaced is rejected', async () => {
+  it('an argument whose invalid bytes Node.js has replaced is rejected', async () => {
     expect(await run(['del', '--prefix', 'a\ufffd', '--yes'])).toMatchObject({
       code: 2,
       err: expect.stringContaining('argument 3 is not valid UTF-8'),

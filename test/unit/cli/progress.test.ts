@@ -71,7 +71,7 @@ async function initBefore(hereAtMs: number, ...words: string[]): Promise<RanComm
   return { ...ran, waitsMs };
 }
 
-it('E160 init waits for servers that are still starting, within its timeout', async () => {
+it('init waits for servers that are still starting, within its timeout', async () => {
   const soon = await initBefore(20_000, '--wait', '60s');
   expect([soon.code, soon.out]).toEqual([0, expect.stringContaining('cluster c1')]);
   expect(soon.err).toMatch(

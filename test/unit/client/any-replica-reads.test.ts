@@ -13,7 +13,7 @@ const KEY = ((): string => {
 })();
 
 describe('any-replica reads', () => {
-  it('E8 go to a node with a follower replica, and stay there', async () => {
+  it('go to a node with a follower replica, and stay there', async () => {
     const world = new ClientWorld();
     const client = await world.client();
     for (let i = 0; i < 5; i++) {

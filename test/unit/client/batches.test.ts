@@ -21,7 +21,7 @@ function entries(count: number): [string, string][] {
 }
 
 describe('a multi-key call', () => {
-  it('E163 is accepted whole even above the pending call limit, and leaves capacity for single calls', async () => {
+  it('is accepted whole even above the pending call limit, and leaves capacity for single calls', async () => {
     const { world, client } = await oneShard({ sessions: true });
     const many = outcomeOf(client.setMany(entries(140_000)));
     const single = outcomeOf(client.set('single', 'v'));
@@ -34,7 +34,7 @@ describe('a multi-key call', () => {
     expect(after.state).toBe('ok');
   });
 
-  it('E163 takes effect before later calls on its keys', async () => {
+  it('takes effect before later calls on its keys', async () => {
     const { world, client } = await oneShard();
     const many = outcomeOf(client.setMany(entries(20_000)));
     const later = outcomeOf(client.set('key:19999', 'later'));
@@ -43,7 +43,7 @@ describe('a multi-key call', () => {
     expect(world.cluster.store.get('key:19999')?.value).toBe('later');
   });
 
-  it('E163 also takes effect before a later multi-key call, and keeps the order of a duplicate key', async () => {
+  it('also takes effect before a later multi-key call, and keeps the order of a duplicate key', async () => {
     const { world, client } = await oneShard();
     const first = outcomeOf(client.setMany([...entries(20_000), ['key:19998', 'again']]));
     const second = outcomeOf(client.setMany([['key:19999', 'later']]));
@@ -53,7 +53,7 @@ describe('a multi-key call', () => {
     expect(world.cluster.store.get('key:19999')?.value).toBe('later');
   });
 
-  it('E163 submits the waiting items for each key of a later transaction, and all items before a clear', () => {
+  it('submits the waiting items for each key of a later transaction, and all items before a clear', () => {
     const keys = entries(20_000).map(([key]) => key);
     const submitted = new Set<string>();
     const ignore = (): void => undefined;
@@ -196,7 +196,7 @@ describe('a multi-key call', () => {
     expect(third.state).toBe('ok');
   });
 
-  it('E162 requests no more large values at a time than fit in memory', async () => {
+  it('requests no more large values at a time than fit in memory', async () => {
     const { world, client } = await oneShard();
     const value = 'v'.repeat(100_000);
     const keys = Array.from({ length: 600 }, (_, i) => `large:${i}`);

@@ -114,7 +114,7 @@ describe('limits', () => {
     expect(outcomes[1]?.error).toMatchObject({ retry: 'backoff' });
   });
 
-  it('E277 accept a call above the byte limit if it is the only one', async () => {
+  it('accept a call above the byte limit if it is the only one', async () => {
     const { world, client } = await oneShard({ pendingBytesMax: 10_000 });
     const outcomes = [20_000, 1].map((bytes) => outcomeOf(client.set('k', new Uint8Array(bytes))));
     await world.run(20);

@@ -89,7 +89,7 @@ describe('order', () => {
     expect([first.state, second.state]).toEqual(['ok', 'ok']);
   });
 
-  it('E107 a get called after a set sees that value or a later one, across a leader change', async () => {
+  it('a get called after a set sees that value or a later one, across a leader change', async () => {
     const world = await oneShard();
     const client = await world.client();
     outcomeOf(client.set('k', '0'));

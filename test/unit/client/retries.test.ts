@@ -23,7 +23,7 @@ function rejectFirst(times: number, reason: ErrorReason, leaderNode = 0) {
 
 describe('definite rejections', () => {
   it.each(['SHARD_LEADER_UNKNOWN', 'OVERLOADED', 'NOT_LEADER', 'STALE_MAP', 'DISK_FULL'] as const)(
-    'E69 %s is retried until it is accepted, and is applied once',
+    '%s is retried until it is accepted, and is applied once',
     async (reason) => {
       const { world, client } = await oneShard();
       world.cluster.node(1).reject = rejectFirst(3, reason);
@@ -102,7 +102,7 @@ describe('definite rejections', () => {
 
 describe('unknown outcomes', () => {
   it.each(['OUTCOME_UNKNOWN', 'INTERNAL'] as const)(
-    'E69 a write that was answered with %s is not sent again',
+    'a write that was answered with %s is not sent again',
     async (reason) => {
       const { world, client } = await oneShard();
       world.cluster.node(1).reject = () => ({ reason });
@@ -118,7 +118,7 @@ describe('unknown outcomes', () => {
     },
   );
 
-  it('E69 a write whose deadline passes in flight is OUTCOME_UNKNOWN, and is not retried', async () => {
+  it('a write whose deadline passes in flight is OUTCOME_UNKNOWN, and is not retried', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).isSilent = true;
     const outcomes = [
@@ -131,7 +131,7 @@ describe('unknown outcomes', () => {
     expect(seenOfAll(world)).toBe(2);
   });
 
-  it('E69 a write on a stream that breaks is OUTCOME_UNKNOWN, and a read is sent elsewhere', async () => {
+  it('a write on a stream that breaks is OUTCOME_UNKNOWN, and a read is sent elsewhere', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).holds = true;
     const write = outcomeOf(client.increment('n'));

@@ -197,7 +197,7 @@ describe('when the advertised addresses are unreachable', () => {
   it.each([
     ['rejected', 20],
     ['lost', 150],
-  ] as const)('E161 the endpoint that was given serves every shard (%s)', async (advertised, withinMs) => {
+  ] as const)('the endpoint that was given serves every shard (%s)', async (advertised, withinMs) => {
     const world = new ClientWorld();
     world.cluster.outsideAddresses.set(ENDPOINT, world.cluster.node(1));
     world.cluster.advertised = advertised;
@@ -219,7 +219,7 @@ describe('when the advertised addresses are unreachable', () => {
     expect(again.state).toBe('ok');
   });
 
-  it('E161 operations of a key keep their order when the leader can be reached again', async () => {
+  it('operations of a key keep their order when the leader can be reached again', async () => {
     const world = new ClientWorld();
     world.cluster.outsideAddresses.set(ENDPOINT, world.cluster.node(1));
     world.cluster.advertised = 'rejected';

@@ -21,7 +21,7 @@ const sessionsSeen = (world: ClientWorld): string[] =>
   world.cluster.nodes.flatMap(({ seen }) => seen.map(({ session }) => session));
 
 describe('a write in a session', () => {
-  it('E69 is retried and applied only once if its stream breaks after it was applied', async () => {
+  it('is retried and applied only once if its stream breaks after it was applied', async () => {
     const { world, client } = await oneShard();
     outcomeOf(client.get('warm')); // opens the stream
     await world.run(10);
@@ -41,7 +41,7 @@ describe('a write in a session', () => {
     expect(seen.session).toBe('1/1');
   });
 
-  it('E69 is retried with backoff while the server reports an unknown outcome', async () => {
+  it('is retried with backoff while the server reports an unknown outcome', async () => {
     const { world, client } = await oneShard();
     let times = 0;
     world.cluster.node(1).reject = () => (times++ < 4 ? { reason: 'OUTCOME_UNKNOWN' } : null);
@@ -51,7 +51,7 @@ describe('a write in a session', () => {
     expect(sessionsSeen(world)).toEqual([...Array<string>(5).fill('1/1'), '1/2']);
   });
 
-  it('E69 goes to another node if its node is silent', async () => {
+  it('goes to another node if its node is silent', async () => {
     const { world, client } = await oneShard();
     outcomeOf(client.set('warm', 'up'));
     await world.run(10);
@@ -62,7 +62,7 @@ describe('a write in a session', () => {
     expect(world.cluster.applied.filter(({ key }) => key === 'n')).toHaveLength(1);
   });
 
-  it('E69 is OUTCOME_UNKNOWN if its deadline passes while it is in doubt, despite later rejections', async () => {
+  it('is OUTCOME_UNKNOWN if its deadline passes while it is in doubt, despite later rejections', async () => {
     const { world, client } = await oneShard();
     let times = 0;
     world.cluster.node(1).reject = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : 'DISK_FULL' });
@@ -78,18 +78,15 @@ describe('a write in a session', () => {
     ['SESSION_EXPIRED', 'OUTCOME_UNKNOWN'],
     ['OVERFLOW', 'OVERFLOW'],
     ['NOT_A_NUMBER', 'NOT_A_NUMBER'],
-  ] as const)(
-    'E69 E109 that is in doubt and then rejected with %s is reported as %s',
-    async (reason, told) => {
-      const { world, client } = await oneShard();
-      let times = 0;
-      world.cluster.node(1).reject = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : reason });
-      const outcome = outcomeOf(client.increment('n'));
-      await world.run(3000);
-      expect(outcome.code).toBe(told);
-      expect(times).toBe(2);
-    },
-  );
+  ] as const)('that is in doubt and then rejected with %s is reported as %s', async (reason, told) => {
+    const { world, client } = await oneShard();
+    let times = 0;
+    world.cluster.node(1).reject = () => ({ reason: times++ === 0 ? 'OUTCOME_UNKNOWN' : reason });
+    const outcome = outcomeOf(client.increment('n'));
+    await world.run(3000);
+    expect(outcome.code).toBe(told);
+    expect(times).toBe(2);
+  });
 
   it('joins a message that starts with a read', async () => {
     const { world, client } = await oneShard();
@@ -188,7 +185,7 @@ describe('the session', () => {
     );
   });
 
-  it('E109 is replaced if it expired before the first attempt', async () => {
+  it('is replaced if it expired before the first attempt', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).reject = ({ session }) =>
       session === '1/1' ? { reason: 'SESSION_EXPIRED' } : null;
@@ -199,7 +196,7 @@ describe('the session', () => {
   });
 
   it.each(['SESSION_EXPIRED', 'SESSIONS_FULL'] as const)(
-    'E109 rejection %s is not reported when a later write to the key was answered first',
+    'rejection %s is not reported when a later write to the key was answered first',
     async (reason) => {
       const { world, client } = await oneShard();
       outcomeOf(client.set('warm', 'up'));
@@ -234,7 +231,7 @@ describe('the session', () => {
     expect([outcome.code, sessionsSeen(world)]).toEqual(['DEADLINE_EXCEEDED', []]);
   });
 
-  it('E109 limits in-flight writes to the number of responses that a shard keeps', async () => {
+  it('limits in-flight writes to the number of responses that a shard keeps', async () => {
     const { world, client } = await oneShard();
     world.cluster.node(1).holds = true;
     const outcomes = Array.from({ length: 1500 }, (_, i) => outcomeOf(client.set(`k${i}`, 'v')));
@@ -258,7 +255,7 @@ describe('the session', () => {
   });
 
   it.each([true, false])(
-    'E222 of an in-doubt write is checked in its old shard after a merge (applied: %s)',
+    'of an in-doubt write is checked in its old shard after a merge (applied: %s)',
     async (isApplied) => {
       const { world, client } = await oneShard();
       const { cluster } = world;

@@ -32,7 +32,7 @@ function problem(...steps: readonly Step[]): string | null {
 
 const evicted = (value: HistoryValue): Step => ['evicted', { value }];
 
-test('E92 a value that vanished is legal only where it was evicted', () => {
+test('a value that vanished is legal only where it was evicted', () => {
   const written: Step = ['put', { value: 'a' }];
   const findings: readonly Step[] = [
     ['get', { output: null }],

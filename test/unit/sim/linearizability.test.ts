@@ -281,7 +281,7 @@ function asOpen(kind: HistoryOp, client: number, key = 'k') {
   return { client, op: kind, key, ...rest };
 }
 
-test('E107 two pipelined writes of one connection that end in the older one are a violation', () => {
+test('two pipelined writes of one connection that end in the older one are a violation', () => {
   const history = new History();
   const first = { ...asOpen('put', history.freshClient()), value: 'old', connection: 7, position: 1 };
   const second = { ...asOpen('put', history.freshClient()), value: 'new', connection: 7, position: 2 };

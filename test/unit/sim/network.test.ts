@@ -190,7 +190,7 @@ describe('the death of a node', () => {
     expect(next.numbers).toEqual(ascending(5));
   });
 
-  it('E24 raft frames from a dead incarnation do not reach peers that know the next one', () => {
+  it('raft frames from a dead incarnation do not reach peers that know the next one', () => {
     const world = new World({ reorder: 1, reorderMs: 5000 });
     const [a, b] = world.pair('raft');
     sendNumbers(b, 1, 'raft', 100);

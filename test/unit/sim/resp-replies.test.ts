@@ -39,7 +39,7 @@ test('requests are arrays of bulk strings', () => {
   expect(Buffer.from(encodeRequest(['GET', 'k'])).toString()).toBe('*2\r\n$3\r\nGET\r\n$1\r\nk\r\n');
 });
 
-test('E71 only rejections before the append count as failed; what may have happened is unknown', () => {
+test('only rejections before the append count as failed; what may have happened is unknown', () => {
   const status = (text: string) => interpretReply(get('k'), { kind: 'error', text })?.status ?? null;
   expect(status('TRYAGAIN overloaded')).toBe('fail');
   expect(status('CLUSTERDOWN no leader')).toBe('fail');

@@ -172,7 +172,7 @@ describe('frames of any content', () => {
     }
   });
 
-  it('E100 random bytes are malformed or decode to a message, and nothing else happens', () => {
+  it('random bytes are malformed or decode to a message, and nothing else happens', () => {
     const prng = new Prng(2).stream('garbage');
     const readers: ((b: Uint8Array) => unknown)[] = [
       (b) => decodeRaftFrame(b, { onHeader: () => undefined, onMessage: () => undefined }),

@@ -15,7 +15,7 @@ function makeChaos(seed: number): RaftChaos {
   return new RaftChaos(seed, seed % 2 === 0 ? 'all' : 'elections');
 }
 
-test('E2 E3 E5 E6 E11 E13 E18 E25 E28 E30 E53 one leader per term, equal logs, nothing committed lost, no stale read', () => {
+test('one leader per term, equal logs, nothing committed lost, no stale read', () => {
   const total = { elections: 0, confirmed: 0, aborted: 0, crashes: 0, installs: 0, applied: 0, sleeps: 0 };
   const first = ONLY === undefined ? 1 : Number(ONLY);
   const last = ONLY === undefined ? SEEDS : first;
@@ -33,7 +33,7 @@ test('E2 E3 E5 E6 E11 E13 E18 E25 E28 E30 E53 one leader per term, equal logs, n
   if (ONLY === undefined) for (const count of Object.values(total)) expect(count).toBeGreaterThan(SEEDS / 10);
 });
 
-test('E27 E36 E37 E38 E39 E40 E43 E44 E45 E49 E112 the guarantees hold while members are added and removed', () => {
+test('the guarantees hold while members are added and removed', () => {
   const total = { changes: 0, joints: 0, rejected: 0, removed: 0 };
   const first = ONLY === undefined ? 1 : Number(ONLY);
   const last = ONLY === undefined ? SEEDS : first;
@@ -50,7 +50,7 @@ test('E27 E36 E37 E38 E39 E40 E43 E44 E45 E49 E112 the guarantees hold while mem
   if (ONLY === undefined) for (const count of Object.values(total)) expect(count).toBeGreaterThan(SEEDS / 10);
 });
 
-test('E7 E9 E40 a leader with a lease has every committed entry, through crashes and membership changes', () => {
+test('a leader with a lease has every committed entry, through crashes and membership changes', () => {
   const total = { leased: 0, crashes: 0, elections: 0, changes: 0 };
   const first = ONLY === undefined ? 1 : Number(ONLY);
   const last = ONLY === undefined ? SEEDS : first;
@@ -67,7 +67,7 @@ test('E7 E9 E40 a leader with a lease has every committed entry, through crashes
   if (ONLY === undefined) for (const count of Object.values(total)) expect(count).toBeGreaterThan(SEEDS / 10);
 });
 
-test('E7 E8 a follower with a lease has every committed entry, under drift, restarts and changing settings', () => {
+test('a follower with a lease has every committed entry, under drift, restarts and changing settings', () => {
   const total = { held: 0, crashes: 0, elections: 0, installs: 0, changes: 0 };
   const first = ONLY === undefined ? 1 : Number(ONLY);
   const last = ONLY === undefined ? Math.ceil(SEEDS / 4) : first;
@@ -116,7 +116,7 @@ test('the guarantees hold under schedules with many faults of one kind', () => {
   }
 });
 
-test('E145 the guarantees hold with slow disks, whose replicas lose power before anything is durable', () => {
+test('the guarantees hold with slow disks, whose replicas lose power before anything is durable', () => {
   const total = { elections: 0, crashes: 0, applied: 0 };
   const first = ONLY === undefined ? 1 : Number(ONLY);
   const last = ONLY === undefined ? SEEDS : first;

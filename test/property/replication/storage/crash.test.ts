@@ -13,7 +13,7 @@ function forSeeds(play: (seed: number) => void): void {
 }
 
 describe('random changes and crashes', () => {
-  it('E60 recovers the state of a flush, no older than the last acknowledged one', () => {
+  it('recovers the state of a flush, no older than the last acknowledged one', () => {
     forSeeds((seed) => playCrashes(seed, true));
   });
 
@@ -21,7 +21,7 @@ describe('random changes and crashes', () => {
     forSeeds((seed) => playCrashes(seed, false));
   });
 
-  it('E62 after corruption of any part of the log, a replica has all its data or is suspect', () => {
+  it('after corruption of any part of the log, a replica has all its data or is suspect', () => {
     forSeeds(runDiskArena);
   });
 

@@ -1,5 +1,5 @@
 /**
- * E62: corrupts the key or the value of every record in a node's state and entries. Either the node refuses to start,
+ * Corrupts the key or the value of every record in a node's state and entries. Either the node refuses to start,
  * or every replica that isn't suspect has exactly its previous data. Corrupt data is never trusted, and a voting
  * replica never lacks data.
  */
@@ -133,7 +133,7 @@ describe('a corrupt store', () => {
     sample.disk.storeRecords(path).map((record) => ({ path, ...record })),
   );
 
-  it('E62 a flipped bit in any record’s value is noticed, and makes the right replicas suspect', () => {
+  it('a flipped bit in any record’s value is noticed, and makes the right replicas suspect', () => {
     const prng = new Prng(62);
     const outcomes = new Map<number, Set<number | 'rejected'>>();
     for (const { path, key, value } of records) {
@@ -168,7 +168,7 @@ describe('a corrupt store', () => {
     expect(of(RecordKind.drainMark)).toEqual([GROUPS]);
   });
 
-  it('E62 after a flipped bit in any record’s key no replica misses data without being suspect', () => {
+  it('after a flipped bit in any record’s key no replica misses data without being suspect', () => {
     const counts = { rejected: 0, suspect: 0, harmless: 0 };
     const prng = new Prng(63);
     for (const { path, key, value } of records) {

@@ -42,7 +42,7 @@ function edit(random: Prng, tree: Tree): void {
   else tree.remove(rank, Math.min(tree.count, rank + (random.chance(0.85) ? 1 : random.below(12))));
 }
 
-test('E345 a history restores every saved version, and leaves clones unchanged', () => {
+test('a history restores every saved version, and leaves clones unchanged', () => {
   const blocks = liveBlocks();
   const random = new Prng(1);
   const forest = new Forest([new Tree(false), new Tree(true)]);
@@ -91,62 +91,57 @@ function dataOf(kv: Kv): number[] {
   return [table.sumA, table.sumB, charge, lastVersion];
 }
 
-test.each([1, 2])(
-  'E346 failed scripts leave no trace, and cost the same on every replica, seed %i',
-  (seed) => {
-    const blocks = liveBlocks();
-    const random = new Prng(seed);
-    // The model runs only the commands of scripts that succeed, and runs them outside a script.
-    const model = new TypesDriver();
-    for (const type of ['list', 'hash', 'set', 'zset'] as const)
-      for (const i of [0, 1]) model.fill(type, type + i, 700 - 195 * i);
-    model.do('xgroup create stream g 0 mkstream');
-    const plain = new TypesDriver();
-    for (const entry of model.log.slice(plain.log.length)) plain.applyEntry(entry);
-    // Loading gives this replica another layout of pages.
-    const other = loadedFrom(chunksOf(model.kv), { scripts: scriptRunner, sliceSteps: 150 });
-    let stoppedCount = 0;
-    for (let round = 0; round < 200; round++) {
-      const scripts = range(random.between(1, 3), () => ({
-        fails: random.chance(0.5),
-        calls: range(random.between(1, 8), () => drawCall(random)),
-      }));
-      const requests = scripts.map(({ fails, calls }) =>
-        evalCommand(
-          SCRIPT,
-          ['list0'],
-          [String(fails), ...calls.map((call) => JSON.stringify(call.split(' ')))],
-        ),
-      );
-      const requestStepsMax = random.chance(0.4) ? random.between(2000, 20_000) : 1_000_000;
-      for (const state of [plain.kv, other].map(stateOf))
-        state.workLimits = { ...state.workLimits, requestStepsMax, stepsPerElement: 0 };
-      const view = random.chance(0.1) ? { source: other.snapshot(), data: dataOf(other) } : null;
-      const entry = encodeEntry(plain.nowMs, [cmd.transaction(requests)]);
-      const isStopped = plain.applyEntry(entry)[0] === '-tooMuchWork';
-      for (other.apply(plain.log.length, 1, entry, null); other.isApplying; other.continueApply())
-        liveBlocks();
-      if (isStopped) stoppedCount++;
-      else
-        for (const { fails, calls } of scripts)
-          if (!fails) model.apply(...calls.map((call) => command(call)));
-      expect([dataOf(plain.kv), dataOf(other)]).toEqual([dataOf(model.kv), dataOf(model.kv)]);
-      const [first, second] = [plain.kv, other]
-        .map(stateOf)
-        .map(({ work }) => [work.usedSteps, isStopped || work.usedBytes]);
-      expect(second).toEqual(first);
-      if (view === null) continue;
-      const loaded = loadedFrom(restOf(view.source, 65_536));
-      expect(dataOf(loaded)).toEqual(view.data);
-      loaded.close();
-    }
-    expect(stoppedCount).toBeGreaterThan(10);
-    expect([isCorrupt(plain.kv), isCorrupt(other), plain.eventsAfter(0)]).toEqual([
-      false,
-      false,
-      model.eventsAfter(0),
-    ]);
-    for (const kv of [model.kv, plain.kv, other]) kv.close();
-    expect(liveBlocks()).toBe(blocks);
-  },
-);
+test.each([1, 2])('failed scripts leave no trace, and cost the same on every replica, seed %i', (seed) => {
+  const blocks = liveBlocks();
+  const random = new Prng(seed);
+  // The model runs only the commands of scripts that succeed, and runs them outside a script.
+  const model = new TypesDriver();
+  for (const type of ['list', 'hash', 'set', 'zset'] as const)
+    for (const i of [0, 1]) model.fill(type, type + i, 700 - 195 * i);
+  model.do('xgroup create stream g 0 mkstream');
+  const plain = new TypesDriver();
+  for (const entry of model.log.slice(plain.log.length)) plain.applyEntry(entry);
+  // Loading gives this replica another layout of pages.
+  const other = loadedFrom(chunksOf(model.kv), { scripts: scriptRunner, sliceSteps: 150 });
+  let stoppedCount = 0;
+  for (let round = 0; round < 200; round++) {
+    const scripts = range(random.between(1, 3), () => ({
+      fails: random.chance(0.5),
+      calls: range(random.between(1, 8), () => drawCall(random)),
+    }));
+    const requests = scripts.map(({ fails, calls }) =>
+      evalCommand(
+        SCRIPT,
+        ['list0'],
+        [String(fails), ...calls.map((call) => JSON.stringify(call.split(' ')))],
+      ),
+    );
+    const requestStepsMax = random.chance(0.4) ? random.between(2000, 20_000) : 1_000_000;
+    for (const state of [plain.kv, other].map(stateOf))
+      state.workLimits = { ...state.workLimits, requestStepsMax, stepsPerElement: 0 };
+    const view = random.chance(0.1) ? { source: other.snapshot(), data: dataOf(other) } : null;
+    const entry = encodeEntry(plain.nowMs, [cmd.transaction(requests)]);
+    const isStopped = plain.applyEntry(entry)[0] === '-tooMuchWork';
+    for (other.apply(plain.log.length, 1, entry, null); other.isApplying; other.continueApply()) liveBlocks();
+    if (isStopped) stoppedCount++;
+    else
+      for (const { fails, calls } of scripts) if (!fails) model.apply(...calls.map((call) => command(call)));
+    expect([dataOf(plain.kv), dataOf(other)]).toEqual([dataOf(model.kv), dataOf(model.kv)]);
+    const [first, second] = [plain.kv, other]
+      .map(stateOf)
+      .map(({ work }) => [work.usedSteps, isStopped || work.usedBytes]);
+    expect(second).toEqual(first);
+    if (view === null) continue;
+    const loaded = loadedFrom(restOf(view.source, 65_536));
+    expect(dataOf(loaded)).toEqual(view.data);
+    loaded.close();
+  }
+  expect(stoppedCount).toBeGreaterThan(10);
+  expect([isCorrupt(plain.kv), isCorrupt(other), plain.eventsAfter(0)]).toEqual([
+    false,
+    false,
+    model.eventsAfter(0),
+  ]);
+  for (const kv of [model.kv, plain.kv, other]) kv.close();
+  expect(liveBlocks()).toBe(blocks);
+});

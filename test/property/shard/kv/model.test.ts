@@ -439,7 +439,7 @@ test('the state machine returns the same results as the model', () => {
   runRandom(7, 1500, 3000);
 });
 
-test('E87: reads with any clock change nothing, so that replicas with different clocks stay equal', () => {
+test('reads with any clock change nothing, so that replicas with different clocks stay equal', () => {
   const { driver, hashes } = runRandom(21, 400, 20);
   const prng = new Prng(22);
   const other = createKv(OPTIONS);
@@ -456,7 +456,7 @@ test('E87: reads with any clock change nothing, so that replicas with different 
   }
 });
 
-test('E93: the same log gives the same hash after every entry, also when it continues from any snapshot', () => {
+test('the same log gives the same hash after every entry, also when it continues from any snapshot', () => {
   const { driver, hashes } = runRandom(31, 600, 200);
   const whole = createKv(OPTIONS);
   for (const [i, entry] of driver.log.entries()) {

@@ -82,7 +82,7 @@ function checkWalk(
 }
 
 describe('a scan of all keys in pages', () => {
-  test('E122: returns every key that exists throughout, once, and none that never existed, through growth and snapshots', async () => {
+  test('returns every key that exists throughout, once, and none that never existed, through growth and snapshots', async () => {
     const rounds = fc.array(fc.array(STEP, { maxLength: 3 }), { maxLength: 12 });
     await fc.assert(
       fc.property(fc.nat(2500), fc.integer({ min: 1, max: 400 }), rounds, (size, countMax, steps) => {
@@ -92,7 +92,7 @@ describe('a scan of all keys in pages', () => {
     );
   });
 
-  test('E122: does the same with a pattern', async () => {
+  test('does the same with a pattern', async () => {
     const rounds = fc.array(fc.array(STEP, { maxLength: 2 }), { maxLength: 8 });
     await fc.assert(
       fc.property(fc.integer({ min: 50, max: 300 }), rounds, (countMax, steps) => {
@@ -102,7 +102,7 @@ describe('a scan of all keys in pages', () => {
     );
   });
 
-  test('E122: works while the shard grows from a hundred keys to many thousands, and shrinks again', () => {
+  test('works while the shard grows from a hundred keys to many thousands, and shrinks again', () => {
     const grow = Array.from({ length: 30 }, (_, i): Step[] => [
       { kind: 'insert', first: 100 + i * 700, count: 700 },
     ]);

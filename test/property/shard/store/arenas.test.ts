@@ -19,7 +19,7 @@ function playAll(arena: (seed: number) => void): void {
   }
 }
 
-test('E41 a removed replica never comes back, and no member is deleted, whatever messages arrive late', () => {
+test('a removed replica never comes back, and no member is deleted, whatever messages arrive late', () => {
   playAll(runLifecycleArena);
 });
 

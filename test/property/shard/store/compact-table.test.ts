@@ -353,7 +353,7 @@ describe('overwritten items', () => {
 });
 
 describe('frozen views', () => {
-  it('E56 a view shows the items as they were at its start, whatever is written and cleared meanwhile', () => {
+  it('a view shows the items as they were at its start, whatever is written and cleared meanwhile', () => {
     const twin = filled(5000);
     const first = new Moment(twin);
     for (let n = 0; n < 5000; n += 2) twin.put(n, 40, 0);

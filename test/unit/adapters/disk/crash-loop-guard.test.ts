@@ -49,7 +49,7 @@ function openElsewhere(store: string): string | null {
   return spawnSync(process.execPath, ['-e', script, store], { stdio: 'ignore', timeout: 90_000 }).signal;
 }
 
-it('E62 a log whose corrupt tables crash the process on every open is rejected after two crashes', async (context) => {
+it('a log whose corrupt tables crash the process on every open is rejected after two crashes', async (context) => {
   skipWithout("Linux's build of LevelDB", context);
   const directory = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
@@ -82,7 +82,7 @@ it('a store without its manifest counts as corrupt', async () => {
   expect(error).toMatchObject({ code: 'CORRUPT' });
 });
 
-it('E272 the test in a child process never touches the store itself, so it cannot keep it locked', async () => {
+it('the test in a child process never touches the store itself, so it cannot keep it locked', async () => {
   const store = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
   onTestFinished(() => rmSync(store, { recursive: true, force: true }));
   await makeTables(store);
@@ -93,7 +93,7 @@ it('E272 the test in a child process never touches the store itself, so it canno
   expect(readdirSync(store)).toEqual(before);
 });
 
-it('E273 opening waits for a lock whose holder is about to exit', async (context) => {
+it('opening waits for a lock whose holder is about to exit', async (context) => {
   skipWithout("Linux's build of LevelDB", context);
   const store = mkdtempSync(path.join(tmpdir(), 'quorate-deadly-'));
   onTestFinished(() => rmSync(store, { recursive: true, force: true }));
@@ -123,7 +123,7 @@ it.for([
   ['IO error: /d/000006.log: Disk quota exceeded', 'EDQUOT'],
   ['IO error: /d/LOCK: Read-only file system', 'EROFS'],
   ['IO error: /d/000006.log: Structure needs cleaning', 'EIO'],
-])('E270 "%s" is classified as %s', ([text, code]) => {
+])('"%s" is classified as %s', ([text, code]) => {
   const thrown = Object.assign(new Error(text), { code: 'LEVEL_IO_ERROR' });
   expect(describeLevelError(thrown, 'failed').code).toBe(code);
 });

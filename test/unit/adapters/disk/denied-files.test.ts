@@ -24,27 +24,27 @@ function callerWithout(denied: string, uid = OTHER) {
   return { uid, mayUse: (file: string): boolean => file !== denied };
 }
 
-test("E172 another user's file is named, with its owner and the command that restores ownership", () => {
+test("another user's file is named, with its owner and the command that restores ownership", () => {
   const lock = path.join(directory, 'log', 'LOCK');
   expect(describeDenied(directory, callerWithout(lock))).toBe(
     `${lock} belongs to user ${ME}, but this process runs as user ${OTHER}; run: chown -R ${OTHER} ${directory}`,
   );
 });
 
-test("E172 a directory that must be created in another user's directory is named with both steps", () => {
+test("a directory that must be created in another user's directory is named with both steps", () => {
   const data = path.join(directory, 'a', 'b');
   expect(describeDenied(data, callerWithout(directory))).toBe(
     `${directory} belongs to user ${ME}, but this process runs as user ${OTHER}; run: mkdir -p ${data} && chown -R ${OTHER} ${data}`,
   );
 });
 
-test("E172 the user's own file with missing permissions needs no change of owner", () => {
+test("the user's own file with missing permissions needs no change of owner", () => {
   const format = path.join(directory, 'FORMAT');
   expect(describeDenied(directory, callerWithout(format, userInfo().uid))).toContain(
     `chmod -R u+rwX ${directory}`,
   );
 });
 
-test('E172 accessible files are never blamed', () => {
+test('accessible files are never blamed', () => {
   expect(describeDenied(directory, callerWithout('none'))).toBeNull();
 });

@@ -130,7 +130,7 @@ it("doesn't report a name as missing if a server has failed", async () => {
   expect(await ask('not a name')).toBe('not_found');
 });
 
-it('E420 resolves a name while many others get no answer, and uses no thread for any of them', async () => {
+it('resolves a name while many others get no answer, and uses no thread for any of them', async () => {
   const silent = Array.from({ length: 16 }, (_, i) => `dead${i}`);
   for (const name of silent) server.records.set(name, 'silent');
   server.records.set('db', { ipv4: '10.0.0.1', ipv6: 'silent' });

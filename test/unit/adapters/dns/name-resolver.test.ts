@@ -38,7 +38,7 @@ it('looks a name up for each connection, and an IP address never', async () => {
   expect([lookups.length, names.problems(), warnings]).toEqual([2, [], []]);
 });
 
-it('E421 uses the last known address during a slow lookup, and its answer afterward', async () => {
+it('uses the last known address during a slow lookup, and its answer afterward', async () => {
   await resolveWith(['10.0.0.1']);
   expect(await resolveFor(100)).toEqual(['10.0.0.1']);
   expect(await resolveFor(3000)).toEqual(['10.0.0.1']);

@@ -40,7 +40,7 @@ function listen(address: string): Promise<{ port: number; close: () => Promise<v
   });
 }
 
-it('E157 looks a name up again soon after its address has changed', async (context) => {
+it('looks a name up again soon after its address has changed', async (context) => {
   skipWithout('loopback addresses other than 127.0.0.1', context);
   const first = await listen('127.0.0.1:0');
   await listen(`127.0.0.2:${first.port}`);

@@ -673,7 +673,7 @@ describe('control over gRPC', () => {
     }
   });
 
-  it('E156 reports why no node is reachable at an address', async () => {
+  it('reports why no node is reachable at an address', async () => {
     const web = http.createServer((_, reply) => reply.end('hello'));
     const closing = net.createServer((socket) => socket.destroy());
     const [webPort, closingPort] = [await portOf(web), await portOf(closing)];
@@ -697,7 +697,7 @@ describe('control over gRPC', () => {
     );
   });
 
-  it('E157 looks a name up again soon after its address changed', { timeout: 20_000 }, async (context) => {
+  it('looks a name up again soon after its address changed', { timeout: 20_000 }, async (context) => {
     skipWithout('loopback addresses other than 127.0.0.1', context);
     const address = await listen((method, _, reply) => reply(null, SAMPLES[method].response));
     answers.set('node.example', Promise.resolve(['127.0.0.9']));
@@ -707,7 +707,7 @@ describe('control over gRPC', () => {
     await expect.poll(async () => (await call(named, 'status', {})).failure, { timeout: 15_000 }).toBeNull();
   });
 
-  it('E421 connects to the last known address while DNS is silent, and names DNS if there is none', async () => {
+  it('connects to the last known address while DNS is silent, and names DNS if there is none', async () => {
     const address = await listen((method, _, reply) => reply(null, SAMPLES[method].response));
     const named = address.replace('127.0.0.1', 'known.example');
     answers.set('known.example', Promise.resolve(['127.0.0.1']));
@@ -721,7 +721,7 @@ describe('control over gRPC', () => {
     });
   });
 
-  it('E157 leaves an old address that never completes a connection', { timeout: 30_000 }, async (context) => {
+  it('leaves an old address that never completes a connection', { timeout: 30_000 }, async (context) => {
     skipWithout('loopback addresses other than 127.0.0.1', context);
     const address = await listen((method, _, reply) => reply(null, SAMPLES[method].response));
     const silent = net.createServer((socket) => {
@@ -741,7 +741,7 @@ describe('control over gRPC', () => {
     expect(failure).toMatchObject({ code: 'OUTCOME_UNKNOWN', message: expect.stringContaining('in time') });
   });
 
-  it('E129 distinguishes a connection that broke during a call from one that never existed', async () => {
+  it('distinguishes a connection that broke during a call from one that never existed', async () => {
     let hasCome = false;
     const address = await listen(() => void (hasCome = true));
     const [, port] = address.split(':');

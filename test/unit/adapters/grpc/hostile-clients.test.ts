@@ -248,7 +248,7 @@ describe('a hostile client', () => {
     ['sends data on a stream that never began', [data(1, u32(0))]],
     ['sends too large a frame', [begin(1), data(1, new Uint8Array(16_385))]],
     ["uses a server's stream", [begin(2)]],
-  ])('E98 that %s loses its connection, and leaves no call', async (_what, frames) => {
+  ])('that %s loses its connection, and leaves no call', async (_what, frames) => {
     vi.useFakeTimers({ toFake: ['performance'] }); // the allowance must not refill on a slow machine
     onTestFinished(() => void vi.useRealTimers());
     const world = await World.start();
@@ -257,7 +257,7 @@ describe('a hostile client', () => {
     await until(() => world.closedCount === world.calls.length);
   });
 
-  it('E98 that lets deadlines pass rapidly loses its connection', async () => {
+  it('that lets deadlines pass rapidly loses its connection', async () => {
     vi.useFakeTimers({ toFake: ['performance'] });
     onTestFinished(() => void vi.useRealTimers());
     const world = await World.start();
@@ -269,7 +269,7 @@ describe('a hostile client', () => {
     expect(world.cutOffs).toEqual(['protocol']);
   });
 
-  it('E98 that sends huge headers before it has acknowledged their limit gets no call', async () => {
+  it('that sends huge headers before it has acknowledged their limit gets no call', async () => {
     const world = await World.start();
     const socket = net.connect(world.port, '127.0.0.1').on('error', () => undefined);
     const headers = http2Frame(FrameType.headers, FrameFlag.endHeaders, 1, headerBomb);
@@ -278,7 +278,7 @@ describe('a hostile client', () => {
     expect([world.calls.length, world.cutOffs]).toEqual([0, ['protocol']]);
   });
 
-  it('E98 that floods with pings and does not read loses its connection', async () => {
+  it('that floods with pings and does not read loses its connection', async () => {
     const world = await World.start();
     const socket = net.connect(world.port, '127.0.0.1').on('error', () => undefined);
     onTestFinished(() => void socket.destroy());
@@ -286,7 +286,7 @@ describe('a hostile client', () => {
     await until(() => world.cutOffs.length > 0);
   });
 
-  it('E98 that changes, drops and repeats frames causes no exception and no leak', async () => {
+  it('that changes, drops and repeats frames causes no exception and no leak', async () => {
     const messages = Buffer.concat([0, 1, 300, 20_000, 7].map((bytes) => framed(Buffer.alloc(bytes, 'abc'))));
     const conversation = [
       initialWindow(1000),

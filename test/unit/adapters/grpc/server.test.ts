@@ -260,7 +260,7 @@ describe('the gRPC listener', () => {
     expect(counter(metrics, 'connections_cut_off_total', 'no_login')).toBe(2);
   });
 
-  it('E98 rejects a message over its limit, and one that inflates over it, as RESOURCE_EXHAUSTED', async () => {
+  it('rejects a message over its limit, and one that inflates over it, as RESOURCE_EXHAUSTED', async () => {
     const world = await listen(
       cacheThat(() => new Uint8Array(0)),
       { grpcMessageBytesMax: MIB },
@@ -279,7 +279,7 @@ describe('the gRPC listener', () => {
     expect(await statusOf(fine)).toBe('0');
   });
 
-  it('E151 keeps half-sent messages within its budget, serves other calls, and rejects slow senders', async () => {
+  it('keeps half-sent messages within its budget, serves other calls, and rejects slow senders', async () => {
     const checks: (() => void)[] = [];
     const budget = new InputBudget(4 * MIB, (_ms, run) => void checks.push(run));
     const world = await listen(

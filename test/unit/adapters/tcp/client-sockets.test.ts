@@ -36,7 +36,7 @@ function createWorld(clientsMax: number, room?: () => ConnectionRoom) {
   return { world, admit };
 }
 
-it('E149 a socket beyond the limit gets the reason and is closed immediately; closing one frees a slot', () => {
+it('a socket beyond the limit gets the reason and is closed immediately; closing one frees a slot', () => {
   const { admit } = createWorld(8);
   const first = admit('resp');
   for (let i = 0; i < 6; i++) expect(admit('resp').admitted).toBe(true);
@@ -46,7 +46,7 @@ it('E149 a socket beyond the limit gets the reason and is closed immediately; cl
   expect(admit('resp').admitted).toBe(true);
 });
 
-it('E149 a flood on one protocol leaves capacity for the other, and together they stay within the limit', () => {
+it('a flood on one protocol leaves capacity for the other, and together they stay within the limit', () => {
   const { admit } = createWorld(16);
   const flood = Array.from({ length: 100 }, () => admit('resp'));
   expect(flood.filter(({ admitted }) => admitted)).toHaveLength(14);

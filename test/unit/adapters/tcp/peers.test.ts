@@ -85,7 +85,7 @@ afterEach(async () => {
 });
 
 describe('bytes from unknown peers', () => {
-  it('E100 garbage, wrong lengths and half a handshake close that connection only', async () => {
+  it('garbage, wrong lengths and half a handshake close that connection only', async () => {
     const [a, b] = [await peer(1), await peer(2)];
     a.network.setAddress(2, b.address);
     b.network.setAddress(1, a.address);
@@ -109,7 +109,7 @@ describe('bytes from unknown peers', () => {
     expect(a.warnings.some((w) => w.includes('malformed'))).toBe(true);
   });
 
-  it('E100 garbage after a good handshake closes that connection only', async () => {
+  it('garbage after a good handshake closes that connection only', async () => {
     const a = await peer(1);
     const reply = await connectRaw(
       a.address,
@@ -121,7 +121,7 @@ describe('bytes from unknown peers', () => {
     expect(again.length).toBeGreaterThan(0);
   });
 
-  it('E100 an oversized frame closes its connection before memory is taken for it', async () => {
+  it('an oversized frame closes its connection before memory is taken for it', async () => {
     const a = await peer(1, { frameBytesMax: 1 * MIB });
     const first = new Uint8Array(1000);
     new DataView(first.buffer).setUint32(0, 2 * MIB);
@@ -145,7 +145,7 @@ describe('bytes from unknown peers', () => {
 });
 
 describe('a slow link', () => {
-  it('E114 a vote overtakes an 8 MiB frame, whose pieces count as activity from the sender', async () => {
+  it('a vote overtakes an 8 MiB frame, whose pieces count as activity from the sender', async () => {
     const { a, b, relay } = await relayedPair();
     await up(a, 2, 'raft');
     await up(b, 1, 'raft');
@@ -162,7 +162,7 @@ describe('a slow link', () => {
     expect(a.events).toEqual(['up 2 raft', 'up 2 forward']);
   });
 
-  it('E114 64 frames of 8 MiB at once: the queue takes its 32 MiB and rejects the rest', async () => {
+  it('64 frames of 8 MiB at once: the queue takes its 32 MiB and rejects the rest', async () => {
     const { a, relay } = await relayedPair();
     await up(a, 2, 'raft');
     relay.rate = 1;
@@ -172,7 +172,7 @@ describe('a slow link', () => {
     expect(taken).toBe(3);
   });
 
-  it('E114 frames with a body keep their order, are overtaken by other frames, and never use their queue space', async () => {
+  it('frames with a body keep their order, are overtaken by other frames, and never use their queue space', async () => {
     const { a, b, relay } = await relayedPair();
     await up(a, 2, 'raft');
     relay.rate = 1;
@@ -189,7 +189,7 @@ describe('a slow link', () => {
     expect(a.network.largeFramesQueued(2)).toBe(0);
   });
 
-  it('E71 a flooded, stalled forward channel holds up neither raft nor its own end', async () => {
+  it('a flooded, stalled forward channel holds up neither raft nor its own end', async () => {
     const { a, b, relay } = await relayedPair();
     await up(a, 2, 'raft');
     await up(a, 2, 'forward');
@@ -289,7 +289,7 @@ describe('writing', () => {
   });
 });
 
-it('E157 looks the name of a peer up with each dial', async (context) => {
+it('looks the name of a peer up with each dial', async (context) => {
   skipWithout('loopback addresses other than 127.0.0.1', context);
   let lookups = 0;
   const names = new NameResolver(null, () => Promise.resolve([lookups++ === 0 ? '127.0.0.9' : '127.0.0.1']));
@@ -303,7 +303,7 @@ it('E157 looks the name of a peer up with each dial', async (context) => {
 describe('slow DNS', () => {
   const silent = (): Promise<never> => new Promise(() => undefined);
 
-  it("E421 a lookup doesn't count toward the handshake's time limit", async () => {
+  it("a lookup doesn't count toward the handshake's time limit", async () => {
     let answer = (_: string[]): void => undefined;
     const names = new NameResolver(null, () => new Promise((resolve) => (answer = resolve)));
     const resolve = vi.spyOn(names, 'resolve');
@@ -317,7 +317,7 @@ describe('slow DNS', () => {
     expect(resolve).toHaveBeenCalledTimes(1);
   });
 
-  it('E422 a node that has never resolved a name connects back to where the peer connected from', async () => {
+  it('a node that has never resolved a name connects back to where the peer connected from', async () => {
     const [a, b] = [await peer(1, { names: new NameResolver(null, silent) }), await peer(2)];
     a.network.setAddress(2, b.address.replace('127.0.0.1', 'node.example'));
     b.network.setAddress(1, a.address);

@@ -53,7 +53,7 @@ describe('certificate files', () => {
     expect(problemsOf(paths)).toBe('');
   });
 
-  it('E176 are rejected with a reason and what to do', async () => {
+  it('are rejected with a reason and what to do', async () => {
     const other = await authority.issue(['127.0.0.1']);
     const old = await daysAgo(100, () => authority.issue(['127.0.0.1'], 90));
     const encrypted = createPrivateKey(node.key).export({
@@ -83,7 +83,7 @@ describe('certificate files', () => {
     expect(problemsOf({ cert: damaged })).toBe('the certificate contains a corrupt certificate');
   });
 
-  it('E176 of a node are rejected if other nodes would not accept them', async () => {
+  it('of a node are rejected if other nodes would not accept them', async () => {
     const files = {
       cert: file('n.crt', node.cert),
       key: file('n.key', node.key),
@@ -108,7 +108,7 @@ describe('certificate files', () => {
     expect(() => load(settings({ advertiseHost: 'db1.example' }))).not.toThrow();
   });
 
-  it('E179 that a node would not start with do not replace the current ones', async () => {
+  it('that a node would not start with do not replace the current ones', async () => {
     const write = ({ cert, key, ca }: CertificateFiles): CertificateFiles => ({
       cert: file('r.crt', cert),
       key: file('r.key', key),
@@ -134,7 +134,7 @@ describe('certificate files', () => {
     expect(certificates.problems).toEqual([]);
   });
 
-  it('E179 with a key that is too short for OpenSSL are reported as a problem instead of throwing', async () => {
+  it('with a key that is too short for OpenSSL are reported as a problem instead of throwing', async () => {
     const certificates = certificatesOf(node);
     Object.assign(certificates.files, await selfSigned({ signingAlgorithm: SHORT_RSA }));
     expect(await certificates.reload()).toBe(false);

@@ -15,7 +15,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-it('E179 reloads files once they have changed and settled', async () => {
+it('reloads files once they have changed and settled', async () => {
   const authority = await TestAuthority.create();
   const first = await authority.issue(['127.0.0.1']);
   const second = await authority.issue(['127.0.0.1']);

@@ -67,7 +67,7 @@ function ask(address: string, files: TlsFiles | null, isOptional = false): Promi
   );
 }
 
-it('E177 a client gets the reason that it cannot connect', async () => {
+it('a client gets the reason that it cannot connect', async () => {
   const own = await authority.issue(['127.0.0.1']);
   const port = await serve(own);
   const trusting = { ca: authority.cert };
@@ -90,7 +90,7 @@ it('E177 a client gets the reason that it cannot connect', async () => {
   expect(await ask(`127.0.0.1:${closed}`, await authority.issue())).toBe('');
 });
 
-it('E177 a TLS client falls back to plaintext only while the cluster migrates to TLS', async () => {
+it('a TLS client falls back to plaintext only while the cluster migrates to TLS', async () => {
   const port = await serve(null);
   const trusting = { ca: authority.cert };
   expect(await ask(`127.0.0.1:${port}`, trusting)).toMatch(/it (doesn't|may not) use TLS/);

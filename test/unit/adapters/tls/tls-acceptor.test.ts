@@ -84,7 +84,7 @@ function askPlain(address: string): Promise<string> {
 }
 
 describe('a listener with TLS', () => {
-  it("E177 sends a plaintext client an error in the client's protocol", async () => {
+  it("sends a plaintext client an error in the client's protocol", async () => {
     const address = await listen({ rejection: '-ERR use TLS\r\n' });
     expect(await askTls(address)).toBe('served');
     expect(await askPlain(address)).toBe('-ERR use TLS\r\n');
@@ -164,7 +164,7 @@ describe('a listener with TLS', () => {
     ['has expired', () => daysAgo(100, () => authority.issue([], 90))],
     ["is self-signed and isn't signed by a trusted CA", () => selfSigned()],
     ["isn't signed by a trusted CA", async () => (await TestAuthority.create('another')).issue()],
-  ])('E177 logs that the certificate of a client %s', async (why, make) => {
+  ])('logs that the certificate of a client %s', async (why, make) => {
     const address = await listen({ clientAuth: 'require' });
     expect(await askTls(address, { ...(await make()), ca: authority.cert })).toBe('');
     expect(warnings).toEqual([`its certificate ${why}`]);
@@ -179,14 +179,14 @@ describe('a listener with TLS', () => {
     expect(warnings).toHaveLength(1);
   });
 
-  it('E178 accepts no client as a node, though both have certificates of the same CA', async () => {
+  it('accepts no client as a node, though both have certificates of the same CA', async () => {
     const address = await listen({ clientAuth: 'require', isForNodes: true });
     expect(await askTls(address, await authority.issue(['db2.example']))).toBe('served');
     expect(await askTls(address, await authority.issue())).toBe('');
     expect(warnings).toEqual(['its certificate is for clients, not for nodes']);
   });
 
-  it("E178 treats a certificate without purposes as a node's only if it names a host", async () => {
+  it("treats a certificate without purposes as a node's only if it names a host", async () => {
     const [ofNode, ofClient] = [await selfSigned({ host: 'db2.example' }), await selfSigned()];
     const certificates = certificatesOf({ ...own, ca: ofNode.cert + '\n' + ofClient.cert });
     const address = await listen({ certificates, clientAuth: 'require', isForNodes: true });
@@ -216,7 +216,7 @@ describe('a listener with TLS', () => {
     expect(await renegotiate()).toContain('no renegotiation');
   });
 
-  it('E179 uses new certificates for new connections, and leaves the open ones alone', async () => {
+  it('uses new certificates for new connections, and leaves the open ones alone', async () => {
     const next = await TestAuthority.create('next');
     const files = { ...own };
     const certificates = new Certificates(files, Date.now);

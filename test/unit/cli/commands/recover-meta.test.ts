@@ -20,7 +20,7 @@ async function run(
   return { ...ran, calls };
 }
 
-test('E124 recover-meta shows what is lost, and changes something only after a confirmation', async () => {
+test('recover-meta shows what is lost, and changes something only after a confirmation', async () => {
   const looked = await run(['--dry-run']);
   expect([looked.code, looked.calls]).toEqual([0, [['./n2', true]]]);
   expect(looked.out).toContain(LOSSES[0]);

@@ -138,7 +138,7 @@ describe('upgrade finish', () => {
     expect([code, out, asked.length]).toEqual([0, 'nothing to finish: version 1 is already active\n', 1]);
   });
 
-  it('E125 passes on the rejection, with the node that is too old', async () => {
+  it('passes on the rejection, with the node that is too old', async () => {
     const failure: ControlFailure = {
       code: 'UNSUPPORTED_VERSION',
       message:

@@ -90,7 +90,7 @@ describe('an answered operation', () => {
     ]);
   });
 
-  it('E163 overtakes no write on another key, however many there are', () => {
+  it('overtakes no write on another key, however many there are', () => {
     const operations = Array.from({ length: 100_000 }, (_, i) => ({ key: `counter:${i}`, isWrite: true }));
     const index = indexOf(operations);
     for (let slot = operations.length - 1; slot >= 1000; slot--) {

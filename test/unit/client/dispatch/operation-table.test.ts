@@ -84,7 +84,7 @@ describe('lists', () => {
   });
 });
 
-it('E425 inserts near the front of a long list in a few steps', () => {
+it('inserts near the front of a long list in a few steps', () => {
   const table = new OperationTable();
   const list = createList(Place.fresh);
   const [first, second, ...later] = Array.from({ length: 1000 }, () => table.add(operation, 0, 1, 0)) as [

@@ -568,7 +568,7 @@ describe('slots that move', () => {
   });
 
   // The slots of the keys: b 3,300; c 7,365; a 15,495.
-  it('E222 have in-doubt writes resolved by the old shard, and forward only those that it has not applied', () => {
+  it('have in-doubt writes resolved by the old shard, and forward only those that it has not applied', () => {
     const client = new Client(true);
     const { queues } = client;
     client.splitAt(16_384);

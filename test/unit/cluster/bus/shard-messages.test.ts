@@ -36,7 +36,7 @@ test('a follower keeps only the newest message beyond its limit, however large t
   expect(sentLengths.map((length) => length > large.length)).toEqual([true]);
 });
 
-test('E330 a batch is delivered completely, over many turns, and before a later message', () => {
+test('a batch is delivered completely, over many turns, and before a later message', () => {
   const turns: (() => void)[] = [];
   const timers = { soon: (run: () => void) => void turns.push(run) } as Timers;
   const subscriptions = new Subscriptions(timers);

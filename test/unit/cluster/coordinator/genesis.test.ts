@@ -91,7 +91,7 @@ test('nodes keep their labels and weights, and replicas are spread by labels', (
   }
 });
 
-test('E142 the meta group begins with voters in as many failure domains as possible', () => {
+test('the meta group begins with voters in as many failure domains as possible', () => {
   const metaNodesOf = (zones: string): number[] => {
     const instances = [...zones].map((zone, i) => {
       const instance = makeInstance(i + 1);

@@ -61,7 +61,7 @@ test('each queue gets its own slot, and links that overlap share one', () => {
   expect(groupsAfter('bull:a:* x', 'bull:b:* y:*', 'bull:*')).toEqual(['key x, prefix y:, prefix bull:']);
 });
 
-test('E380 beyond the cap, placements are replaced by the longest prefix that they share', () => {
+test('beyond the cap, placements are replaced by the longest prefix that they share', () => {
   const queues = range(SHARED_PLACEMENTS_MAX, (i) => `bull:q${i}:*`);
   expect(groupsAfter(...queues)).toHaveLength(SHARED_PLACEMENTS_MAX);
   expect(groupsAfter(...queues, 'bull:more:*')).toEqual(['prefix bull:']);
@@ -73,7 +73,7 @@ test('E380 beyond the cap, placements are replaced by the longest prefix that th
   expect(groupsAfter(...range(1000, (i) => `user:${i >> 1}:${i % 2}:*`))).toEqual(['prefix user:']);
 });
 
-test('E380 without a common prefix, scripts get their database, or all keys of their user', () => {
+test('without a common prefix, scripts get their database, or all keys of their user', () => {
   const names = range(SHARED_PLACEMENTS_MAX + 1, (i) => `u${i}`);
   expect(groupsAfter(...names.map((name) => `u0 ${name}`).slice(0, -1)).join()).not.toContain('database');
   expect(groupsAfter(...names.map((name) => `u0 ${name}`))).toContain('database 0');
@@ -84,7 +84,7 @@ test('E380 without a common prefix, scripts get their database, or all keys of t
   expect(withLink(full, linkOf('a b', { isForSize: true }), 0)).toMatch(/too many/);
 });
 
-test("E338 an operator's placements never move", () => {
+test("an operator's placements never move", () => {
   const table = manual('a:', 'b:x:');
   expect(placed([linkOf('a:1:* c:*'), linkOf('b:*')], table).list.map(({ slot }) => slot)).toEqual([
     1, 2, 1, 2,
@@ -94,7 +94,7 @@ test("E338 an operator's placements never move", () => {
   for (const parts of ['quorate:*', '{12} a']) expect(withLink(table, linkOf(parts), 0)).toMatch(/SDK/);
 });
 
-test("E338 a user places only its own keys, and can't move another user's", () => {
+test("a user places only its own keys, and can't move another user's", () => {
   expect(groupsOf(placed([linkOf('*', TENANT)]))).toEqual(['prefix u, prefix t:a:']);
   expect(withLink(NO_PLACEMENTS, linkOf('u1 t:b:*', TENANT), 0)).toMatch(/isn't allowed/);
   const table = placed([linkOf('x:* u1:*'), linkOf('y:* u2:*')]);
@@ -102,7 +102,7 @@ test("E338 a user places only its own keys, and can't move another user's", () =
   expect(withLink(table, linkOf('u1:* u2:*', TENANT), 0)).toMatch(/other placements/);
 });
 
-test('E338 a user who takes all that it can leaves room for others, and the table has a limit', () => {
+test('a user who takes all that it can leaves room for others, and the table has a limit', () => {
   const greedy = (owner: number) =>
     range(100, (i) => linkOf(`u${owner}-${i}:*`, { ...TENANT, owner, isForSize: true }));
   expect(placed(greedy(1)).list).toHaveLength(USER_PLACEMENTS_MAX);
@@ -121,7 +121,7 @@ test.each([
   expect(groups.filter((group) => !group.startsWith('key big'))).toEqual(['prefix q:']);
 });
 
-test('E338 users who each stay within their cap leave room for the next ones', () => {
+test('users who each stay within their cap leave room for the next ones', () => {
   const queuesOf = (owner: number) =>
     range(USER_PLACEMENTS_MAX, (i) => linkOf(`t${owner}:q${i}:*`, { owner, ownedPrefixes: [`t${owner}:`] }));
   const links = [...range(30, (i) => queuesOf(i + 1)).flat(), linkOf('bull:a:*'), linkOf('rq:*')];

@@ -20,7 +20,7 @@ function divide(limits: readonly number[], ...demands: Demand[]): number[] {
 }
 
 describe('a shard that evicts', () => {
-  it('E439 takes one step from each shard whose keys are worth much less, the cheapest first', () => {
+  it('takes one step from each shard whose keys are worth much less, the cheapest first', () => {
     const others = [cache(1600, 9), cache(1600, 2), cache(1600, 0.1)];
     expect(divide([6400], evicting(1600, 10), ...others)).toEqual([1800, 1600, 1500, 1500]);
     expect(divide([6400], evicting(1600, 10, { evicted: 1 }), ...others)).toEqual([1700, 1600, 1600, 1500]);
@@ -31,7 +31,7 @@ describe('a shard that evicts', () => {
     expect(divide([4800], evicting(1600, 10), roomy, cache(1600, 0.1))).toEqual([2400, 800, 1600]);
   });
 
-  it('E442 makes no shard evict for memory that another of its nodes can’t give', () => {
+  it('makes no shard evict for memory that another of its nodes can’t give', () => {
     const wide = evicting(1600, 10, { nodes: [1, 2] });
     const withNeighbor = (value: number): number[] =>
       divide([3200, 3200], wide, cache(1600, 1), cache(1600, value, { nodes: [2] }));
@@ -45,7 +45,7 @@ it('a shard that is only filling up makes no other shard evict', () => {
   expect(divide([3200], filling, cache(1600, 0.1))).toEqual([1600, 1600]);
 });
 
-it('E440 waiting writes take any evictable memory above the minimum, and no other', () => {
+it('waiting writes take any evictable memory above the minimum, and no other', () => {
   const queue = cache(1000, Infinity, { kept: 1000, needed: 1001 });
   expect(divide([2000], queue, evicting(1000, 1e6))).toEqual([1250, 750]);
   expect(divide([1100], queue, evicting(100, 1e6))).toEqual([1090, FLOOR]);
@@ -112,14 +112,14 @@ describe('in a closed loop', () => {
     return [shares, moved];
   }
 
-  it('E441 noisy values move nothing between equally busy shards', () => {
+  it('noisy values move nothing between equally busy shards', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const [shares] = run(new Prng(seed), [4000, 4000, 4000, 4000], [1, 1, 1, 1]);
       expect(shares.map(Math.round)).toEqual([4000, 4000, 4000, 4000]);
     }
   });
 
-  it('E441 the division follows each shift, and then settles', () => {
+  it('the division follows each shift, and then settles', () => {
     const prng = new Prng(1);
     let shares = [4000, 4000, 4000, 4000];
     for (let shift = 0; shift < 20; shift++) {

@@ -159,7 +159,7 @@ it('several batches are in flight if the target is slow', () => {
   expect(secondsFor({ delayMsOf: slowWrites })).toBeLessThan(3.5);
 });
 
-it('E322 batches that arrive before a lost one are sent again, in the same attempt', () => {
+it('batches that arrive before a lost one are sent again, in the same attempt', () => {
   let count = 0;
   secondsFor({ delayMsOf: slowWrites, isLost: (op) => op === Op.receive && ++count % 7 === 3 });
   expect(count).toBeGreaterThan(25);

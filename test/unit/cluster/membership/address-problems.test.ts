@@ -71,7 +71,7 @@ function seedsOf(world: Addresses, join: readonly string[]) {
   return { seeds, learnt, ends, facts, poll };
 }
 
-test('E156 a problem is logged at once, again after a minute, and when it changes', () => {
+test('a problem is logged at once, again after a minute, and when it changes', () => {
   const { world, problems, told } = new Addresses();
   for (let i = 0; i < 130; i++) {
     problems.note('a:1', 'rejected');
@@ -84,7 +84,7 @@ test('E156 a problem is logged at once, again after a minute, and when it change
   expect(problems.list()).toEqual([]);
 });
 
-test('E156 a server without a cluster names the --join addresses that don’t answer', () => {
+test('a server without a cluster names the --join addresses that don’t answer', () => {
   const world = new LoopWorld();
   const net = new ControlNet(world);
   const server = new TestServer(net, 1, [2, 3]);
@@ -96,7 +96,7 @@ test('E156 a server without a cluster names the --join addresses that don’t an
   expect(server.problems.list()).toEqual([]);
 });
 
-test('E153 a member calls its --join addresses until it is in contact with all members', () => {
+test('a member calls its --join addresses until it is in contact with all members', () => {
   const world = new Addresses();
   const { addresses, ...rest } = makeInstance(2);
   const moved: Instance = {
@@ -148,7 +148,7 @@ test('a member exits if a --join address belongs to another cluster at startup, 
   ]);
 });
 
-test('E158 a node whose advertised address does not lead to it reports that until it does', () => {
+test('a node whose advertised address does not lead to it reports that until it does', () => {
   const { world, problems, client, replies } = new Addresses();
   const self = makeInstance(1);
   const address = self.addresses.grpc;

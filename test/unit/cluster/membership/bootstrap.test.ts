@@ -101,7 +101,7 @@ test('with --allow-fewer the available servers create the cluster once the wait 
   expect(other.member?.clusterId).toBe(server.member?.clusterId);
 });
 
-test('E118 a repeated init on the same server is rejected while the first is in progress', () => {
+test('a repeated init on the same server is rejected while the first is in progress', () => {
   const { all, world } = servers(3);
   const first = at(all, 1).init();
   const second = at(all, 1).init();
@@ -110,7 +110,7 @@ test('E118 a repeated init on the same server is rejected while the first is in 
   expect(clusters(all)).toHaveLength(1);
 });
 
-test('E118 two concurrent inits create one cluster, and the lower instance id wins', () => {
+test('two concurrent inits create one cluster, and the lower instance id wins', () => {
   const { all, world } = servers(2);
   const lower = at(all, 1).init({ replicas: 2 });
   const higher = at(all, 2).init({ replicas: 2 });
@@ -120,7 +120,7 @@ test('E118 two concurrent inits create one cluster, and the lower instance id wi
   expect(higher[0]).toMatch(/^ALREADY_INITIALIZED/);
 });
 
-test('E118 an init that arrives while the server is becoming a member is rejected', () => {
+test('an init that arrives while the server is becoming a member is rejected', () => {
   const { all, world } = servers(3);
   for (const server of all) server.becomeMs = 500;
   const first = at(all, 1).init();
@@ -143,7 +143,7 @@ test('a server that joined by itself answers the bootstrap node’s genesis once
   expect(genesisCalls).toBe(2);
 });
 
-test('E118 two inits among four servers create at most one cluster, whatever messages are lost or late', () => {
+test('two inits among four servers create at most one cluster, whatever messages are lost or late', () => {
   for (let seed = 1; seed <= 40; seed++) {
     const { net, all, world } = servers(4, seed);
     const { prng } = world;
@@ -216,7 +216,7 @@ test('a claim whose bootstrap node died is forgotten after 15 s', () => {
   expect(replies).toEqual([true, false, true]);
 });
 
-test('E118 a bootstrap node that has decided, and is about to be a member, accepts no other claim', () => {
+test('a bootstrap node that has decided, and is about to be a member, accepts no other claim', () => {
   const { all, world } = servers(1);
   const server = at(all, 1);
   server.becomeMs = 500; // a slow disk
@@ -272,7 +272,7 @@ test('a new server joins a cluster that it finds, under the next id', () => {
   expect(joiner.member).toMatchObject({ nodeId: 4, clusterId: at(all, 1).member?.clusterId });
 });
 
-test('E118 a server that repeats a join whose answer was lost gets the same id', () => {
+test('a server that repeats a join whose answer was lost gets the same id', () => {
   const { net, all, world } = servers(3);
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
@@ -333,7 +333,7 @@ function builds(...known: VersionRange[]): { net: ControlNet; all: TestServer[];
   };
 }
 
-test('E125 a cluster of mixed builds is created at the newest version that all of them support', () => {
+test('a cluster of mixed builds is created at the newest version that all of them support', () => {
   const { all, world } = builds({ min: 7, max: 9 }, { min: 7, max: 8 }, { min: 8, max: 15 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
@@ -343,7 +343,7 @@ test('E125 a cluster of mixed builds is created at the newest version that all o
   expect(state?.nodes.map(({ versions }) => versions.max)).toEqual([9, 8, 15]);
 });
 
-test('E125 builds without a common version create no cluster, and init names each build’s versions', () => {
+test('builds without a common version create no cluster, and init names each build’s versions', () => {
   const { all, world } = builds({ min: 7, max: 7 }, { min: 8, max: 9 }, { min: 7, max: 8 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
@@ -353,7 +353,7 @@ test('E125 builds without a common version create no cluster, and init names eac
   expect(clusters(all)).toEqual(['none']);
 });
 
-test('E125 a server with an older build that finds a cluster is rejected, and exits', () => {
+test('a server with an older build that finds a cluster is rejected, and exits', () => {
   const { net, all, world } = builds({ min: 7, max: 8 }, { min: 7, max: 8 }, { min: 7, max: 8 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');
@@ -365,7 +365,7 @@ test('E125 a server with an older build that finds a cluster is rejected, and ex
   expect([late.member, at(all, 2).member?.state.nodes.length]).toEqual([null, 3]);
 });
 
-test('E125 a server does not create a cluster with a build that has an older format', () => {
+test('a server does not create a cluster with a build that has an older format', () => {
   const { all, world } = builds({ min: 7, max: 7 }, { min: 7, max: 7 }, { min: 1, max: 6 });
   const outcome = at(all, 1).init();
   world.until(() => outcome.length > 0, 'init is answered');

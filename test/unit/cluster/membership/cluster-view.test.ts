@@ -56,7 +56,7 @@ test('a newer map replaces the old one, and the callback is called once', () => 
   expect(changes).toEqual([2]);
 });
 
-test('E83 a lower version never replaces a higher one', () => {
+test('a lower version never replaces a higher one', () => {
   const state = makeState(3);
   const { view, changes } = viewOf(withNode(withNode(state, 9), 10));
   expect(view.update(withNode(state, 9))).toBe(false);
@@ -65,14 +65,14 @@ test('E83 a lower version never replaces a higher one', () => {
   expect(changes).toEqual([]);
 });
 
-test('E48 a map of another cluster is ignored, however new', () => {
+test('a map of another cluster is ignored, however new', () => {
   const { view } = viewOf(makeState(3));
   const foreign = { ...makeState(5, 4, 3, 'cluster-b'), mapVersion: 99 };
   expect(view.update(foreign)).toBe(false);
   expect(view.state.clusterId).toBe('cluster-a');
 });
 
-test('E146 a map of an impossible version is ignored, and one that contradicts itself changes nothing', () => {
+test('a map of an impossible version is ignored, and one that contradicts itself changes nothing', () => {
   const { view, changes } = viewOf(makeState(3, 4));
   const { state } = view;
   expect(view.update({ ...state, mapVersion: 2 ** 53 - 1 })).toBe(false);
@@ -82,7 +82,7 @@ test('E146 a map of an impossible version is ignored, and one that contradicts i
   expect([view.version, changes]).toEqual([1, []]);
 });
 
-test('E146 no replica is created for an unknown group, or under an id far above the known ones', () => {
+test('no replica is created for an unknown group, or under an id far above the known ones', () => {
   const { view } = viewOf(makeState(3, 4));
   const shard = view.state.shards[0]?.id ?? 0;
   const isPossible = (group: number, fields: object): boolean =>

@@ -33,7 +33,7 @@ function rejectionOf(start: Instance, running: Instance | null, self = startOf(1
   return rejection === null ? null : rejection.code;
 }
 
-test('E121 a later start is rejected while the start that the meta group knows still responds', () => {
+test('a later start is rejected while the start that the meta group knows still responds', () => {
   expect(rejectionOf(startOf(2, 6), startOf(2, 5))).toBe('OLD_DATA_DIRECTORY');
 });
 
@@ -47,6 +47,6 @@ test('no node is called for a known start, nor for an unknown node', () => {
   expect(rejectionOf(startOf(9, 1), startOf(2, 5))).toBe(null);
 });
 
-test('E121 the meta group’s leader rejects a copy of itself', () => {
+test('the meta group’s leader rejects a copy of itself', () => {
   expect(rejectionOf(startOf(2, 6), null, startOf(2, 5))).toBe('OLD_DATA_DIRECTORY');
 });

@@ -37,7 +37,7 @@ function ask(
   return replies[0] as ConfigResponse | ControlFailure;
 }
 
-it('E129 a settings change whose reply was lost is never reported as definitely not applied', () => {
+it('a settings change whose reply was lost is never reported as definitely not applied', () => {
   const lost: ControlFailure = { code: 'OUTCOME_UNKNOWN', message: 'no answer in time', isTimeout: true };
   const replies = [ask(SET, lost, null), ask(SET, null, { state: new Uint8Array([255, 1]) })];
   for (const reply of replies) {

@@ -51,7 +51,7 @@ test('a node that was removed before this one started is rejected from the begin
   expect(told).toContain('3 removed');
 });
 
-test('E144 a node that the cluster has forgotten is not connected to any more', () => {
+test('a node that the cluster has forgotten is not connected to any more', () => {
   const { book, told } = bookOf();
   book.onMap(STATE, 0);
   book.onMap({ ...STATE, nodes: STATE.nodes.filter(({ id }) => id !== 3) }, 1000);
@@ -66,7 +66,7 @@ const elsewhere = (node: number, bootNumber: number, port = 9000): AddressRecord
   addresses: { ...makeAddresses(node), grpc: `10.0.0.${node}:${port}`, peer: `10.0.0.${node}:${port + 50}` },
 });
 
-test('E153 addresses of a later start replace those in the meta group’s state, and those of an earlier one don’t', () => {
+test('addresses of a later start replace those in the meta group’s state, and those of an earlier one don’t', () => {
   const { book, told } = bookOf();
   book.learn(elsewhere(2, 2)); // the cluster's state isn't known yet
   book.onMap(STATE, 0);
@@ -84,7 +84,7 @@ test('E153 addresses of a later start replace those in the meta group’s state,
   ]);
 });
 
-test('E153 once the meta group has the later start, nothing more is passed on', () => {
+test('once the meta group has the later start, nothing more is passed on', () => {
   const { book, told } = bookOf();
   book.onMap(STATE, 0);
   book.learn(elsewhere(2, 3));
@@ -98,7 +98,7 @@ test('E153 once the meta group has the later start, nothing more is passed on', 
   expect(told).toContain('2 at 10.0.0.2:9150');
 });
 
-test('E154 a node that answered at another node’s address is called there until it reports its own address', () => {
+test('a node that answered at another node’s address is called there until it reports its own address', () => {
   const { book, told } = bookOf();
   book.onMap(STATE, 0);
   told.length = 0;
@@ -111,7 +111,7 @@ test('E154 a node that answered at another node’s address is called there unti
   expect([told.at(-1), book.changedAddresses()]).toEqual(['3 at 10.0.0.3:9050', [elsewhere(3, 2)]]);
 });
 
-test('E153 a node announces its address for as long as the meta group’s state has a different one', () => {
+test('a node announces its address for as long as the meta group’s state has a different one', () => {
   const { addresses } = elsewhere(1, 2);
   const book = new PeerRegistry(
     { node: 1, bootNumber: 2, addresses },

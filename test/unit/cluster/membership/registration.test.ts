@@ -59,7 +59,7 @@ test('a new start tries each known address in turn until the meta group has regi
   expect(asked).toHaveLength(4);
 });
 
-test('E121 a permanent rejection by the meta group stops the process, but another cluster’s address does not', () => {
+test('a permanent rejection by the meta group stops the process, but another cluster’s address does not', () => {
   const { start, ends, reject } = world({ bootNumber: 2 });
   start.poll();
   reject('WRONG_CLUSTER');
@@ -104,7 +104,7 @@ test('a node that finds itself removed exits, and knows whether it was a member 
   expect(returning.ends).toMatchObject([{ rejection: { code: 'NODE_REMOVED' }, wasMember: false }]);
 });
 
-test('E124 a node that is unknown to a recovered meta group exits without registering', () => {
+test('a node that is unknown to a recovered meta group exits without registering', () => {
   const state = makeState(3);
   const { view, start, asked, ends } = world({}, state);
   const nodes = state.nodes.filter(({ id }) => id !== 2);
@@ -114,7 +114,7 @@ test('E124 a node that is unknown to a recovered meta group exits without regist
   expect(ends[0]?.rejection.message).toMatch(/no longer has a record of node 2; start it with an empty data/);
 });
 
-test('E144 a forgotten node rejoins if it holds no data, even if another node has its id', () => {
+test('a forgotten node rejoins if it holds no data, even if another node has its id', () => {
   const state = makeState(3);
   const forgotten = state.nodes.filter(({ id }) => id !== 2);
   const other = state.nodes.map((node) => (node.id === 2 ? { ...node, instanceId: 'another' } : node));

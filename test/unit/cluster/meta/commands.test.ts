@@ -13,7 +13,7 @@ function register(state: MetaState, instanceId: string, i: number): { state: Met
   return applyMetaCommand(state, makeRegistration(instanceId, i));
 }
 
-test('E118 bootstrap takes effect once: a later one changes nothing', () => {
+test('bootstrap takes effect once: a later one changes nothing', () => {
   const first = makeState(3);
   const { state } = applyMetaCommand(EMPTY_META, encodeBootstrap(first));
   expect(state).toEqual(first);
@@ -21,7 +21,7 @@ test('E118 bootstrap takes effect once: a later one changes nothing', () => {
   expect(applyMetaCommand(state, encodeBootstrap(makeState(5, 8, 3, 'cluster-b'))).state).toBe(state);
 });
 
-test('E118 a new instance gets the next node id, and a repeated request gets the same id', () => {
+test('a new instance gets the next node id, and a repeated request gets the same id', () => {
   const state = makeState(3);
   const joined = register(state, 'new', 9);
   expect(joined.nodeId).toBe(4);

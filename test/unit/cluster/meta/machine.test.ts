@@ -62,7 +62,7 @@ test('reports a change once per entry, and none if nothing changed', () => {
   expect(h.changes).toHaveLength(1);
 });
 
-test('E88 time never goes back', () => {
+test('time never goes back', () => {
   const h = new Harness();
   h.apply([BOOTSTRAP], 5000);
   h.apply([], 4000);
@@ -81,7 +81,7 @@ test('the same entries give the same hash, and another state gives another hash'
   expect(a.machine.stateHash()).not.toBe(b.machine.stateHash());
 });
 
-test('E45 a snapshot contains state and time, and replaces the present state', () => {
+test('a snapshot contains state and time, and replaces the present state', () => {
   const a = new Harness();
   a.apply([BOOTSTRAP, makeRegistration('a', 4)], 7000);
   const source = a.machine.snapshot();

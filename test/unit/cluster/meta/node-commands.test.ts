@@ -46,7 +46,7 @@ it('a start is stored with labels and weight; reported twice it changes nothing'
   expect(later.state.nodes[1]?.addresses).toEqual(makeAddresses(9));
 });
 
-it('E121 an older start, and a second start with the same number, are rejected with distinct errors', () => {
+it('an older start, and a second start with the same number, are rejected with distinct errors', () => {
   const { state } = register(START, 2, { bootNumber: 7, nonce: 'x' });
   for (const profile of [{ bootNumber: 6 }, { bootNumber: 7, nonce: 'y' }]) {
     const outcome = register(state, 2, profile);
@@ -71,7 +71,7 @@ it('a new node is admitted at once, or, with manual admission, by an administrat
   expect(applyMetaCommand(waits.state, encodeAdmit(4)).state.nodes[3]?.state).toBe('up');
 });
 
-it('E144 a node without replicas can be forgotten, unlike the first node, a node with a replica or a restarted node', () => {
+it('a node without replicas can be forgotten, unlike the first node, a node with a replica or a restarted node', () => {
   const state = register(START, 7, { bootNumber: 1, nonce: 'x' }).state;
   const forget = (node: number, bootNumber = 1): MetaOutcome => {
     const start = { node, bootNumber, nonce: 'x', weight: 100, labels: [] };

@@ -57,7 +57,7 @@ function shardOf(state: MetaState): MetaState['shards'][number] | undefined {
   return state.shards[0];
 }
 
-test('E124 a recovery ends the shard’s other plans, and requesting it again changes nothing', () => {
+test('a recovery ends the shard’s other plans, and requesting it again changes nothing', () => {
   const drop = [{ node: other.node, replica: other.replica }];
   const { state: moving } = begin(START, 'replicas', { drop });
   const { state, planId } = recover(moving, left.node);
@@ -77,7 +77,7 @@ test('E124 a recovery ends the shard’s other plans, and requesting it again ch
   );
 });
 
-test('E124 once a recovery is ordered, reports from old replicas are rejected, and the successor’s are accepted', () => {
+test('once a recovery is ordered, reports from old replicas are rejected, and the successor’s are accepted', () => {
   const state = succeed(recover(START, left.node).state);
   const version = SHARD.configurationVersion + VERSION_GAP;
   expect(shardOf(state)).toMatchObject({ configurationVersion: version, highestId: SUCCESSOR });
@@ -91,7 +91,7 @@ test('E124 once a recovery is ordered, reports from old replicas are rejected, a
   expect(shardOf(report(version + 1, SUCCESSOR))?.replicas).toHaveLength(1);
 });
 
-test('E124 a second recovery, after the first was ended, has higher versions', () => {
+test('a second recovery, after the first was ended, has higher versions', () => {
   const first = succeed(recover(START, left.node).state);
   const aborting = applyMetaCommand(first, encodePlanAction(1, 'abort'), 300).state;
   const steps = [
@@ -108,7 +108,7 @@ test('E124 a second recovery, after the first was ended, has higher versions', (
   expect(shardOf(again)?.configurationVersion).toBe(SHARD.configurationVersion + 2 * VERSION_GAP);
 });
 
-test('E124 the meta group continues from the newest state that its node had, with versions above all others', () => {
+test('the meta group continues from the newest state that its node had, with versions above all others', () => {
   const older = { ...START, mapVersion: START.mapVersion - 1, nextNodeId: 2 };
   for (const [state, known] of [
     [START, older],
@@ -121,7 +121,7 @@ test('E124 the meta group continues from the newest state that its node had, wit
   }
 });
 
-test('E140 of two meta group recoveries, one has higher versions for everything: map, members and shards', () => {
+test('of two meta group recoveries, one has higher versions for everything: map, members and shards', () => {
   const recoveredAs = (history: number): MetaState => {
     const replica = successorId(3, history);
     const members = {

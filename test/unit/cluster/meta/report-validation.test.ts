@@ -21,7 +21,7 @@ function report(members: GroupMembers, state = STATE): string {
   return rejection ?? 'taken';
 }
 
-test('E131 a possible configuration is accepted: the next version, a later one after missed reports, a recovery', () => {
+test('a possible configuration is accepted: the next version, a later one after missed reports, a recovery', () => {
   expect(report(NEXT)).toBe('taken');
   expect(
     report({ ...NEXT, configurationVersion: configurationVersion + 900, highestId: highestId + 9 }),

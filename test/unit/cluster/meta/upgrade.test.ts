@@ -32,7 +32,7 @@ function reports(state: MetaState, node: number, versions: VersionRange): MetaOu
 }
 
 describe('raising the cluster version', () => {
-  it('E125 is rejected, naming the nodes, until every node supports the version', () => {
+  it('is rejected, naming the nodes, until every node supports the version', () => {
     let state = cluster(BOTH, OLD, OLD);
     expect(upgradeTarget(state)).toBe(2);
     const rejected = applyMetaCommand(state, encodeRaise(2));
@@ -77,7 +77,7 @@ describe('raising the cluster version', () => {
 });
 
 describe('a node’s report of its versions', () => {
-  it('E125 is rejected if its build does not support the version: a new node is not admitted, and a known one is unchanged', () => {
+  it('is rejected if its build does not support the version: a new node is not admitted, and a known one is unchanged', () => {
     const state = applyMetaCommand(cluster(BOTH, BOTH, BOTH), encodeRaise(2)).state;
     const joins = applyMetaCommand(state, makeRegistration('late', 9, OLD));
     expect(joins.state).toBe(state);
@@ -92,7 +92,7 @@ describe('a node’s report of its versions', () => {
     expect(reports(cluster(OLD), 1, NEW).rejection).toMatch(/must be upgraded to version 2 first/);
   });
 
-  it('E125 and a raise are ordered by the log, so in either order every node supports the version', () => {
+  it('and a raise are ordered by the log, so in either order every node supports the version', () => {
     const start = cluster(BOTH, BOTH, BOTH);
     const raiseFirst = applyMetaCommand(start, encodeRaise(2)).state;
     expect(reports(raiseFirst, 2, OLD).state.nodes[1]?.versions).toEqual(BOTH);

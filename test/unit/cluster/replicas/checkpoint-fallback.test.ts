@@ -138,14 +138,14 @@ describe('a node that starts with a corrupt newest checkpoint', () => {
     disk = new Disk();
   });
 
-  it('E56 E90 restores the state from a valid checkpoint and the log after it', () => {
+  it('restores the state from a valid checkpoint and the log after it', () => {
     disk.putNewest(disk.newest);
     const { loadedAt, appliedIndex, hash, told, forgotten } = disk.start();
     expect([loadedAt, appliedIndex, hash]).toEqual([NEWEST.index, LAST, disk.hash]);
     expect([told, forgotten]).toEqual([[], []]);
   });
 
-  it('E58 loads the older checkpoint and loses nothing, whatever part is corrupt', () => {
+  it('loads the older checkpoint and loses nothing, whatever part is corrupt', () => {
     let cases = 0;
     for (const { what, bytes, code } of wrongFiles(disk.newest)) {
       disk.putNewest(bytes);
@@ -162,7 +162,7 @@ describe('a node that starts with a corrupt newest checkpoint', () => {
     expect(disk.world.counter('snapshots_failed_total')).toBe(cases);
   });
 
-  it('E58 does the same when a whole frame is missing', () => {
+  it('does the same when a whole frame is missing', () => {
     const { header, frames } = dissect(disk.newest);
     disk.putNewest(assemble(header, frames.slice(0, -1)));
     const { loadedAt, hash, told } = disk.start();

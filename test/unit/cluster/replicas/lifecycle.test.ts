@@ -169,7 +169,7 @@ test('a replica that does not exist is created empty when its leader sends it a 
   expect(node.replicas.get(GROUP)).toMatchObject({ id: 4, configuration: NO_CONFIGURATION, suspect: null });
 });
 
-test('E40 a removed replica stays until the meta group confirms the removal, and is then deleted permanently', () => {
+test('a removed replica stays until the meta group confirms the removal, and is then deleted permanently', () => {
   const node = new LifecycleUnderTest();
   const replica = node.addMember(2, makeConfiguration([1, 2, 3]));
   node.lifecycle.onRemoved(replica as unknown as Replica, 4);
@@ -185,7 +185,7 @@ test('E40 a removed replica stays until the meta group confirms the removal, and
   expect([node.idHere(), node.removed, node.store.tombstoneOf(GROUP)]).toEqual([undefined, [2], 2]);
 });
 
-test('E40 a replica that was removed while its node was down is found with the next map', () => {
+test('a replica that was removed while its node was down is found with the next map', () => {
   const node = new LifecycleUnderTest();
   node.addMember(4, makeConfiguration([1, 2, 3], { learners: [4] }));
   const state = (known: GroupMembers): MetaState => ({
@@ -204,7 +204,7 @@ test('E40 a replica that was removed while its node was down is found with the n
   expect([node.idHere(), node.removed]).toEqual([undefined, [4]]);
 });
 
-test('E132 a replica that is missing only from the map stays until its leader confirms that it is no longer a member', () => {
+test('a replica that is missing only from the map stays until its leader confirms that it is no longer a member', () => {
   const node = new LifecycleUnderTest();
   node.addMember(2, makeConfiguration([1, 2, 3]));
   const known = members(4, 4, [1]);
@@ -230,7 +230,7 @@ test('E132 a replica that is missing only from the map stays until its leader co
   expect([node.idHere(), node.removed]).toEqual([undefined, [2]]);
 });
 
-test('E41 a late message does not bring a removed replica back', () => {
+test('a late message does not bring a removed replica back', () => {
   const node = new LifecycleUnderTest();
   const replica = node.addMember(2, makeConfiguration([1, 2, 3]));
   node.knows(members(4, 4, [1, 3, 4]));
@@ -253,7 +253,7 @@ test('a leader that still sends to a replica whose successor is gone as well is 
   expect(node.idHere()).toBe(undefined);
 });
 
-test('E42 a replica that a corrupt log may have held is not recreated, even if a new leader knows of no acknowledgement', () => {
+test('a replica that a corrupt log may have held is not recreated, even if a new leader knows of no acknowledgement', () => {
   const node = new LifecycleUnderTest();
   node.store.lost = LostReplicas.afterNewLoss();
   node.hear(3);
@@ -265,7 +265,7 @@ test('E42 a replica that a corrupt log may have held is not recreated, even if a
   expect(node.idHere()).toBe(4);
 });
 
-test('E112 a new replica that an outdated member reports as removed keeps its data, since the meta group doesn’t know it yet', () => {
+test('a new replica that an outdated member reports as removed keeps its data, since the meta group doesn’t know it yet', () => {
   const node = new LifecycleUnderTest();
   const replica = node.addMember(9, NO_CONFIGURATION);
   node.lifecycle.onRemoved(replica as unknown as Replica, 6);
@@ -284,7 +284,7 @@ test('a removal that the meta group does not confirm deletes nothing, and is ask
   expect(node.reports.every(({ members: asked }) => asked.configurationVersion === 0)).toBe(true);
 });
 
-test('E42 a suspect replica is replaced only by a replica with a higher id', () => {
+test('a suspect replica is replaced only by a replica with a higher id', () => {
   const node = new LifecycleUnderTest();
   node.addMember(2, makeConfiguration([1, 2, 3]), 'a gap in the log');
   node.hear(2);
@@ -294,7 +294,7 @@ test('E42 a suspect replica is replaced only by a replica with a higher id', () 
   expect([node.idHere(), node.removed]).toEqual([4, [2]]);
 });
 
-test('E42 a suspect replica is not replaced by a replica that its own log names, since the disk lost that one too', () => {
+test('a suspect replica is not replaced by a replica that its own log names, since the disk lost that one too', () => {
   const node = new LifecycleUnderTest();
   const homes = [1, 2, 3, 4].map((id) => ({ replica: id, node: id === 4 ? 2 : id }));
   node.addMember(2, makeConfiguration([1, 2, 3], { learners: [4], highestId: 5, homes }), 'a gap in the log');
@@ -309,7 +309,7 @@ test('E42 a suspect replica is not replaced by a replica that its own log names,
   expect([node.idHere(), node.removed]).toEqual([6, [2]]);
 });
 
-test('E42 a replica that acknowledged entries before is not created again: its leader is asked for a successor', () => {
+test('a replica that acknowledged entries before is not created again: its leader is asked for a successor', () => {
   const node = new LifecycleUnderTest();
   node.hear(4, 'heartbeat', 5, 1);
   node.hear(4, 'append');
@@ -320,7 +320,7 @@ test('E42 a replica that acknowledged entries before is not created again: its l
   expect([node.idHere(), node.sent.length]).toEqual([suspect.id, 2]);
 });
 
-test('E42 a suspect replica that lost its own id is not replaced by any other replica', () => {
+test('a suspect replica that lost its own id is not replaced by any other replica', () => {
   const node = new LifecycleUnderTest();
   node.addMember(0, NO_CONFIGURATION, 'the replica id record is missing or corrupt');
   node.hear(2);
@@ -362,7 +362,7 @@ test('a leader reports its configuration once a majority of the voters has it', 
   });
 });
 
-test('E84 the checkpoints of a removed replica are deleted once its tombstone is durable, and not before', () => {
+test('the checkpoints of a removed replica are deleted once its tombstone is durable, and not before', () => {
   const node = new LifecycleUnderTest();
   const replica = node.addMember(2, makeConfiguration([1, 2, 3]));
   for (const group of [GROUP, GROUP + 1]) writeCheckpoint(node.checkpoints, group);
@@ -380,7 +380,7 @@ test('E84 the checkpoints of a removed replica are deleted once its tombstone is
   expect(node.reports.length).toBe(asked);
 });
 
-test('E84 the next start deletes files that a crash left from removed replicas, and no other files', () => {
+test('the next start deletes files that a crash left from removed replicas, and no other files', () => {
   const node = new LifecycleUnderTest();
   const [removed, bornAgain, seated] = [GROUP, GROUP + 1, GROUP + 2];
   const tombstones = node.store.recovered.tombstones as Map<number, number>;
@@ -401,7 +401,7 @@ test("a new log in an old directory deletes a retired shard's checkpoints, which
   expect([...node.checkpoints.files.keys()].map((key) => Number.parseInt(key))).toEqual([3]);
 });
 
-test('E119 a lost report is repeated until the meta group knows the change, even by a later leader', () => {
+test('a lost report is repeated until the meta group knows the change, even by a later leader', () => {
   const configuration = makeConfiguration([1, 2, 3], { version: 4, learners: [5] });
   const nodes = [new LifecycleUnderTest(3), new LifecycleUnderTest(3)];
   const lead = (node: LifecycleUnderTest): FakeReplica => {

@@ -70,7 +70,7 @@ function recover(
   return node;
 }
 
-test('E58 with no checkpoint left the replica is suspect, and applies no entry on an empty state', () => {
+test('with no checkpoint left the replica is suspect, and applies no entry on an empty state', () => {
   const node = recover(RECOVERED);
   const replica = node.replica(GROUP);
   expect(replica.suspect).toContain('no checkpoint could be loaded');
@@ -79,7 +79,7 @@ test('E58 with no checkpoint left the replica is suspect, and applies no entry o
   expect(replica.raft.role).toBe('follower');
 });
 
-test('E58 E103 a suspect replica writes no checkpoint, even when its disk is low', () => {
+test('a suspect replica writes no checkpoint, even when its disk is low', () => {
   const node = recover(RECOVERED);
   const replica = node.replica(GROUP);
   replica.checkpoints.start();
@@ -87,13 +87,13 @@ test('E58 E103 a suspect replica writes no checkpoint, even when its disk is low
   expect(replica.checkpoints.written).toBe(0);
 });
 
-test('E58 it applies none even up to a configuration that it knows to be committed', () => {
+test('it applies none even up to a configuration that it knows to be committed', () => {
   const node = recover({ ...RECOVERED, configurationIndex: 7 });
   node.cluster.world.run(2_000);
   expect(node.replica(GROUP).appliedIndex).toBe(4);
 });
 
-test('E62 a suspect replica applies nothing of its log, which may hold entries that were replaced', () => {
+test('a suspect replica applies nothing of its log, which may hold entries that were replaced', () => {
   const whole = { truncatedIndex: 0, truncatedTerm: 0, termRuns: [{ index: 1, term: 1 }], checkpoints: [] };
   const node = recover({ ...RECOVERED, ...whole, suspect: 'a gap' });
   const replica = node.replica(GROUP);
@@ -101,7 +101,7 @@ test('E62 a suspect replica applies nothing of its log, which may hold entries t
   expect([replica.suspect, replica.appliedIndex]).toEqual(['a gap', 0]);
 });
 
-test('E125 a checkpoint with an unknown cluster version does not count as corrupt, and the node exits', () => {
+test('a checkpoint with an unknown cluster version does not count as corrupt, and the node exits', () => {
   const cause = new UnknownVersionError('the snapshot of a shard', 2, { min: 1, max: 1 });
   const wrapped = new StorageError('CORRUPT_CHECKPOINT', 'checkpoint file: unreadable', { cause });
   const node = recover(RECOVERED, wrapped);
@@ -109,14 +109,14 @@ test('E125 a checkpoint with an unknown cluster version does not count as corrup
 });
 
 test.for(['EMFILE', 'EACCES', 'ENOMEM', 'EIO'])(
-  'E271 if checkpoints can’t be read (%s), the node exits and keeps them',
+  'if checkpoints can’t be read (%s), the node exits and keeps them',
   (code) => {
     const node = recover(RECOVERED, Object.assign(new Error(code), { code }));
     expect([node.fatals, node.host.replica(GROUP), dropped]).toEqual([['disk'], null, []]);
   },
 );
 
-test('E271 a checkpoint with an I/O error is dropped if the log still has all entries', () => {
+test('a checkpoint with an I/O error is dropped if the log still has all entries', () => {
   const whole = { truncatedIndex: 0, truncatedTerm: 0, termRuns: [{ index: 1, term: 1 }] };
   const failure = Object.assign(new Error('EIO'), { code: 'EIO' });
   const node = recover({ ...RECOVERED, ...whole, checkpoints: [NEWEST] }, failure);

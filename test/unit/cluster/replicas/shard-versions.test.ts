@@ -42,7 +42,7 @@ class FakeHost {
   }
 }
 
-it('E125 the leader of a shard with an older version appends the new one, and retries until it is applied', () => {
+it('the leader of a shard with an older version appends the new one, and retries until it is applied', () => {
   const host = new FakeHost();
   host.add(1, 'leader', 1);
   host.add(2, 'follower', 1);
@@ -64,7 +64,7 @@ it('E125 the leader of a shard with an older version appends the new one, and re
   expect(host.take()).toEqual([]);
 });
 
-it('E125 a new leader appends the version once it serves, and a replaced one does not', () => {
+it('a new leader appends the version once it serves, and a replaced one does not', () => {
   const host = new FakeHost();
   const versions = new ShardVersions(host, 2);
   const replica = host.add(1, 'leader', 1);

@@ -70,7 +70,7 @@ it('a writer that starts with no capacity grows', () => {
   expect([...w.take()]).toEqual([1, 2, 3, 4]);
 });
 
-it('E267 UTF-8 is decoded as the standard requires, for all sequences of boundary bytes', () => {
+it('UTF-8 is decoded as the standard requires, for all sequences of boundary bytes', () => {
   const edges = [
     0x41, 0x80, 0x8f, 0x90, 0x9f, 0xa0, 0xbd, 0xbf, 0xc1, 0xc2, 0xe0, 0xed, 0xef, 0xf0, 0xf4, 0xf5,
   ];

@@ -42,7 +42,7 @@ class Sender implements PartialInput {
   }
 }
 
-it('E151 above the budget all connections wait except the one whose command began first, which may be of any size', () => {
+it('above the budget all connections wait except the one whose command began first, which may be of any size', () => {
   const { budget } = createWorld();
   const [first, second, third] = [new Sender(budget), new Sender(budget), new Sender(budget)];
   expect([first.send(4 * MIB), second.send(4 * MIB), third.send(4 * MIB)]).toEqual([true, true, false]);
@@ -52,7 +52,7 @@ it('E151 above the budget all connections wait except the one whose command bega
   expect([second.mayRead, third.mayRead]).toEqual([true, true]);
 });
 
-it('E151 free budget goes first to the connections that hold the fewest bytes', () => {
+it('free budget goes first to the connections that hold the fewest bytes', () => {
   const { budget } = createWorld();
   const senders = [9 * MIB, 7 * MIB, 2 * MIB, MIB - 1].map((bytes) => {
     const sender = new Sender(budget);
@@ -64,7 +64,7 @@ it('E151 free budget goes first to the connections that hold the fewest bytes', 
   expect(senders.slice(1).map(({ mayRead }) => mayRead)).toEqual([true, false, true]);
 });
 
-it('E151 a client that sends too slowly while others wait is rejected, but one that waits for the node is not', () => {
+it('a client that sends too slowly while others wait is rejected, but one that waits for the node is not', () => {
   const { budget, check } = createWorld();
   const [silent, blocked, waiting] = [new Sender(budget), new Sender(budget), new Sender(budget)];
   silent.send(8 * MIB);
@@ -79,7 +79,7 @@ it('E151 a client that sends too slowly while others wait is rejected, but one t
   expect(budget.bytes).toBe(3 * MIB);
 });
 
-it('E151 if the node itself delays the first connection, the next one may read', () => {
+it('if the node itself delays the first connection, the next one may read', () => {
   const { budget, check } = createWorld();
   const [first, second] = [new Sender(budget), new Sender(budget)];
   first.send(BYTES_MAX + MIB);
@@ -93,7 +93,7 @@ it('E151 if the node itself delays the first connection, the next one may read',
   expect(first.mayRead).toBe(true);
 });
 
-it('E151 no client is rejected while there is free budget, however slow it is', () => {
+it('no client is rejected while there is free budget, however slow it is', () => {
   const { budget, check } = createWorld();
   const sender = new Sender(budget);
   sender.send(BYTES_MAX);
@@ -101,7 +101,7 @@ it('E151 no client is rejected while there is free budget, however slow it is', 
   expect(sender.isRejected).toBe(false);
 });
 
-it('E151 an active client does not wait until all silent clients ahead of it are rejected', () => {
+it('an active client does not wait until all silent clients ahead of it are rejected', () => {
   const { budget, check } = createWorld();
   const silent = Array.from({ length: 40 }, () => new Sender(budget));
   for (const sender of silent) sender.send(MIB / 2);

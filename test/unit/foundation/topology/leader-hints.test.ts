@@ -80,7 +80,7 @@ test('malformed hints are rejected', () => {
   expect(hints.groupCount).toBe(0);
 });
 
-test('E146 a hint with an impossibly high term does not hide a true one', () => {
+test('a hint with an impossibly high term does not hide a true one', () => {
   const hints = new LeaderHints();
   expect(hints.update(1, 2 ** 53 - 1, 1, 9)).toBe(false);
   hints.update(1, 5, 1, 7);

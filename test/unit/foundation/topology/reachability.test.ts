@@ -52,7 +52,7 @@ test('the report of a removed node is dropped', () => {
   expect(hearing.list().map(({ node }) => node)).toEqual([1]);
 });
 
-test('E144 dead nodes, however many, make no other node look unreachable; a node that most live nodes can’t reach is', () => {
+test('dead nodes, however many, make no other node look unreachable; a node that most live nodes can’t reach is', () => {
   const hearing = new Reachability();
   const dead = [5, 6, 7, 8, 9, 10];
   const isApart = (node: number): boolean =>

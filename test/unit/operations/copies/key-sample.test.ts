@@ -52,7 +52,7 @@ test.each([
   [GROUP, GROUP.replace('f=v', 'f=w')],
   [GROUP, GROUP.replace('stream=1-0', 'stream=2-0')],
   [`${GROUP} pending=g=c=1-0=5=1`, GROUP],
-])('E266 %s is reported if it reads back as %s', async (written, stored) => {
+])('%s is reported if it reads back as %s', async (written, stored) => {
   expect(await copyOf(written, stored).lost()).toBe(1);
 });
 
@@ -61,7 +61,7 @@ test.each([
   ['set a b|c', 'set c|a b'],
   ['zset a=1.0|b=+inf', 'zset b=inf a=1'],
   ['stream entry=1=f=v', 'stream entry=1-0=f=v stream=1-0=1=0-0'],
-])('E266 %s is the same as %s', async (written, stored) => {
+])('%s is the same as %s', async (written, stored) => {
   expect(await copyOf(written, stored).lost()).toBe(0);
 });
 

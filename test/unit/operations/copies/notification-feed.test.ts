@@ -232,14 +232,11 @@ test.each([
   [{ 'config|set': 1 }, 1, 0],
   // The counters were reset, and a flush has brought its own counter back to the old value.
   [{ info: -99 }, 1, 0],
-])(
-  'E265 the calls %o cause %i full scans and %i reads of the groups',
-  async (calls, scanCount, readCount) => {
-    const { play, compared, onGroupsChanged } = await openFeed();
-    await play({ calls }, {});
-    expect([compared.length, onGroupsChanged.mock.calls.length]).toEqual([scanCount, readCount]);
-  },
-);
+])('the calls %o cause %i full scans and %i reads of the groups', async (calls, scanCount, readCount) => {
+  const { play, compared, onGroupsChanged } = await openFeed();
+  await play({ calls }, {});
+  expect([compared.length, onGroupsChanged.mock.calls.length]).toEqual([scanCount, readCount]);
+});
 
 test.each([
   [{ 'config|set': 1 }, 0, 1],
@@ -248,7 +245,7 @@ test.each([
   [{ swapdb: 1 }, 1, 0],
   [{ lpop: 1 }, 0, 1],
 ])(
-  'E297 with --merge, the calls %o cause %i full scans and %i warnings',
+  'with --merge, the calls %o cause %i full scans and %i warnings',
   async (calls, scanCount, warningCount) => {
     const { play, compared, setWarning } = await openFeed({ isExclusive: false });
     await play(beside(calls), {});

@@ -355,17 +355,17 @@ describe('bulk frames', () => {
 });
 
 describe.each(FRAMES)('a %s frame', (_name, bytes, read) => {
-  it('E100 is rejected when truncated at any byte', () => {
+  it('is rejected when truncated at any byte', () => {
     for (let end = 0; end < bytes.length; end++) {
       expect(() => read(bytes.slice(0, end)), `cut at ${end}`).toThrow(MalformedFrame);
     }
   });
 
-  it('E100 is rejected with an extra byte', () => {
+  it('is rejected with an extra byte', () => {
     expect(() => read(Uint8Array.of(...bytes, 0))).toThrow(MalformedFrame);
   });
 
-  it('E100 with any flipped bit is rejected as malformed or decodes to another message', () => {
+  it('with any flipped bit is rejected as malformed or decodes to another message', () => {
     for (let bit = 0; bit < bytes.length * 8; bit++) {
       const flipped = bytes.slice();
       flipped[bit >> 3] = (flipped[bit >> 3] as number) ^ (1 << (bit & 7));
@@ -379,7 +379,7 @@ describe.each(FRAMES)('a %s frame', (_name, bytes, read) => {
 });
 
 describe('announced counts', () => {
-  it('E100 are checked against the received bytes before anything is allocated', () => {
+  it('are checked against the received bytes before anything is allocated', () => {
     const frame = raftFrame([]);
     frame.fill(0xff, 30, 34);
     expect(() => readRaft(frame)).toThrow(/4294967295 records cannot fit in 0 bytes/);

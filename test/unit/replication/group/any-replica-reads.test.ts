@@ -55,7 +55,7 @@ function reply(t: ReplicaUnderTest, index: number, context = requests(t).at(-1)?
   t.settle();
 }
 
-test('E8 a follower read without a queue waits until the leader’s read index is applied locally', () => {
+test('a follower read without a queue waits until the leader’s read index is applied locally', () => {
   const t = follower(2);
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.linearizable);
@@ -68,7 +68,7 @@ test('E8 a follower read without a queue waits until the leader’s read index i
   expect(sink.take()).toEqual(['1: "2"', '2: nil']);
 });
 
-test('E8 a follower read is rejected when the leader is gone, so that it can be retried elsewhere', () => {
+test('a follower read is rejected when the leader is gone, so that it can be retried elsewhere', () => {
   const t = follower(3);
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.linearizable);
@@ -78,7 +78,7 @@ test('E8 a follower read is rejected when the leader is gone, so that it can be 
   expect(sink.take()).toEqual(['1 rejected NOT_LEADER 2: get a']);
 });
 
-test('E105 a follower passes a read on if it finds an item that has expired only according to the follower’s clock', () => {
+test('a follower passes a read on if it finds an item that has expired only according to the follower’s clock', () => {
   const t = follower(3);
   const sink = new RecordingSink();
   const entry = entryOf(4, setCommand('e', '1', 50), t.host.clock.wallMs());
@@ -134,7 +134,7 @@ test('a stale read waits until the known index is applied here', () => {
   expect(sink.take()).toEqual(['1: "2"', '2: "2"']);
 });
 
-test('E8 a stale read uses the newest applied index instead of waiting for a newer one whose entries don’t arrive', () => {
+test('a stale read uses the newest applied index instead of waiting for a newer one whose entries don’t arrive', () => {
   const t = follower(2);
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.linearizable);
@@ -158,7 +158,7 @@ test('E8 a stale read uses the newest applied index instead of waiting for a new
   expect(sink.take()).toEqual(['2: "2"', '4: "2"']);
 });
 
-test('E8 reads that wait for entries that never arrive are rejected, so that they can be retried elsewhere', () => {
+test('reads that wait for entries that never arrive are rejected, so that they can be retried elsewhere', () => {
   const t = follower(2);
   const sink = new RecordingSink();
   const tick = (): void => {
@@ -242,7 +242,7 @@ function renew(t: ReplicaUnderTest): void {
   t.host.sent.length = 0;
 }
 
-test('E7 a lease read is served immediately without messages, but a QUORUM read still needs a quorum', () => {
+test('a lease read is served immediately without messages, but a QUORUM read still needs a quorum', () => {
   const t = lessor();
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.linearizable);
@@ -259,7 +259,7 @@ test('E7 a lease read is served immediately without messages, but a QUORUM read 
   expect(sink.take()).toEqual(['3: nil']);
 });
 
-test('E7 a leader that was paused until its lease expired confirms reads with a quorum', () => {
+test('a leader that was paused until its lease expired confirms reads with a quorum', () => {
   const t = lessor();
   const sink = new RecordingSink();
   t.world.run(900);
@@ -329,7 +329,7 @@ test('two reads stay in order if the lease of the first expires before it runs',
   expect(sink.take()).toEqual(['1: "2"', '2: "2"']);
 });
 
-test('E7 a leader that was replaced while it was paused serves no reads under its old lease', () => {
+test('a leader that was replaced while it was paused serves no reads under its old lease', () => {
   const t = lessor();
   const sink = new RecordingSink();
   read(t, sink, 1, 'a', Consistency.linearizable);
@@ -338,7 +338,7 @@ test('E7 a leader that was replaced while it was paused serves no reads under it
   expect(sink.take()).toEqual(['1 rejected NOT_LEADER 3: get a']);
 });
 
-test('E7 reads need a quorum during a leadership transfer', () => {
+test('reads need a quorum during a leadership transfer', () => {
   const t = lessor();
   const sink = new RecordingSink();
   t.acknowledge();

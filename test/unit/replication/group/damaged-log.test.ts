@@ -43,13 +43,13 @@ function run(replica: Replica, host: ManualHost): void {
   }
 }
 
-test('E64 a log read error stops the node, because the disk’s contents are unknown', () => {
+test('a log read error stops the node, because the disk’s contents are unknown', () => {
   const { replica, host } = brokenReplica(Object.assign(new Error('EIO'), { code: 'EIO' }));
   expect(() => run(replica, host)).toThrow(/fatal disk: failed to read the log of group 1/);
   expect([replica.suspect, replica.appliedIndex]).toEqual([null, 0]);
 });
 
-test('E62 a corrupt record found at runtime stops its replica, but not the node', () => {
+test('a corrupt record found at runtime stops its replica, but not the node', () => {
   const { replica, host } = brokenReplica(new StorageError('CORRUPT_ENTRY', 'entry 1 of group 1'));
   run(replica, host);
   expect(replica.suspect).toContain('entry 1 of group 1');
@@ -62,7 +62,7 @@ test('E62 a corrupt record found at runtime stops its replica, but not the node'
   expect(replica.appliedIndex).toBe(0);
 });
 
-test('E114 a slow read of the log is not started again while it is in flight', () => {
+test('a slow read of the log is not started again while it is in flight', () => {
   const { replica, host } = brokenReplica(new Error('unused'));
   let fetchCount = 0;
   host.store.fetch = () => void fetchCount++;

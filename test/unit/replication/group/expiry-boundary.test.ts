@@ -27,7 +27,7 @@ function write(t: ReplicaUnderTest, sink: RecordingSink, token: number, command:
   t.replica.submitWrite(command, 0, command.length, sink, token);
 }
 
-test('E91 concurrent GET, EXISTS, TTL, MGET, TYPE and SCAN always agree, and DBSIZE agrees within a second', () => {
+test('concurrent GET, EXISTS, TTL, MGET, TYPE and SCAN always agree, and DBSIZE agrees within a second', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 0, setCommand('k', 'v', 100));
@@ -67,7 +67,7 @@ test('E91 concurrent GET, EXISTS, TTL, MGET, TYPE and SCAN always agree, and DBS
   expect(sink.take()).toEqual(['0: 0']);
 });
 
-test('E91 an item is reaped through the log one tick after it expires, and DBSIZE no longer counts it', () => {
+test('an item is reaped through the log one tick after it expires, and DBSIZE no longer counts it', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 0, setCommand('k', 'v', 100));
@@ -84,7 +84,7 @@ test('E91 an item is reaped through the log one tick after it expires, and DBSIZ
   expect(t.host.metrics.expired.value).toBe(1);
 });
 
-test('E123 no reader sees half of a command of 1,024 operations, however applying is sliced', () => {
+test('no reader sees half of a command of 1,024 operations, however applying is sliced', () => {
   const t = new ReplicaUnderTest().lead();
   const writer = new RecordingSink();
   const reader = new RecordingSink();

@@ -58,12 +58,12 @@ function started(
   return leader;
 }
 
-test('E88 starts at the later of the last stamp and the wall clock', () => {
+test('starts at the later of the last stamp and the wall clock', () => {
   expect(started(5_000_000, 4_000_000).now(1000, 4_000_000)).toBe(5_000_000);
   expect(started(4_000_000, 5_000_000).now(1000, 5_000_000)).toBe(5_000_000);
 });
 
-test('E88 timestamps that are applied after the election count as the log’s last timestamp', () => {
+test('timestamps that are applied after the election count as the log’s last timestamp', () => {
   const clock = started(1_000_000, 1_000_000);
   // Entries of the former leader, 5 s ahead, are applied only now.
   expect(clock.now(1010, 1_000_010, 1_005_000)).toBe(1_005_009);

@@ -75,7 +75,7 @@ test('a read is answered only when a quorum confirmed the leader', () => {
   expect(sink.lines).toEqual(['1: nil', '2: nil']);
 });
 
-test('E1 a new leader answers no read before an entry of its own term is committed', () => {
+test('a new leader answers no read before an entry of its own term is committed', () => {
   const t = new ReplicaUnderTest([1, 2, 3]);
   t.replica.raft.campaign();
   t.settle();
@@ -96,7 +96,7 @@ test('E1 a new leader answers no read before an entry of its own term is committ
   expect(sink.lines).toEqual(['1: nil']);
 });
 
-test('E107 a read that precedes a write on the same connection is answered before the write is applied', () => {
+test('a read that precedes a write on the same connection is answered before the write is applied', () => {
   const t = leader();
   const sink = new RecordingSink();
   read(t, sink, 1, 'a');
@@ -140,7 +140,7 @@ test('a write that waits for a read continues when the read is rejected', () => 
   expect(sink.lines).toEqual(['1 rejected NOT_LEADER 2: get a', '2: ok']);
 });
 
-test('E27 a rolled-back write is rejected, and never gets the reply of the entry that replaced it', () => {
+test('a rolled-back write is rejected, and never gets the reply of the entry that replaced it', () => {
   const t = leader();
   const sink = new RecordingSink();
   write(t, sink, 1, 'a');
@@ -158,7 +158,7 @@ test('E27 a rolled-back write is rejected, and never gets the reply of the entry
   expect(sink.lines).toEqual(['1 rejected NOT_LEADER 0: set a=1']);
 });
 
-test('E27 a rolled-back write is also answered when an empty entry replaces it', () => {
+test('a rolled-back write is also answered when an empty entry replaces it', () => {
   const t = leader();
   const sink = new RecordingSink();
   write(t, sink, 1, 'a');
@@ -208,7 +208,7 @@ test('losing leadership rejects commands that were not appended, and keeps waiti
   expect(sink.lines.sort()).toEqual(['2 rejected NOT_LEADER 3: set b=2', '3 rejected NOT_LEADER 3: get c']);
 });
 
-test('E6 a deposed leader serves no read that it started as the leader', () => {
+test('a deposed leader serves no read that it started as the leader', () => {
   const t = leader();
   const sink = new RecordingSink();
   read(t, sink, 1, 'a');
@@ -262,7 +262,7 @@ test('stopping answers a read that is waiting for a time entry', () => {
   expect(sink.lines[0]).toMatch(/^2 rejected UNAVAILABLE \d: get a$/);
 });
 
-test('E65 messages are still sent while the local disk hangs', () => {
+test('messages are still sent while the local disk hangs', () => {
   const t = leader();
   const sink = new RecordingSink();
   write(t, sink, 1, 'a');
@@ -276,7 +276,7 @@ test('E65 messages are still sent while the local disk hangs', () => {
   ).toEqual([2, 3]);
 });
 
-test('E13 a vote is sent only after it is durable', () => {
+test('a vote is sent only after it is durable', () => {
   const t = new ReplicaUnderTest([1, 2, 3]);
   t.step('vote', { from: 2, term: 5, lastIndex: 0, lastTerm: 0 });
   t.turn();
@@ -302,7 +302,7 @@ test('an append is acknowledged only after it is durable', () => {
   expect(t.kv.itemCount).toBe(1);
 });
 
-test('E107 a read that needs a time entry does not block a later write on its connection forever', () => {
+test('a read that needs a time entry does not block a later write on its connection forever', () => {
   const t = leader();
   const sink = new RecordingSink();
   const command = setCommand('a', 'old', 100);
@@ -323,7 +323,7 @@ test('E107 a read that needs a time entry does not block a later write on its co
   expect(sink.lines).toEqual(['1: ok', '2: nil', '3: ok']);
 });
 
-test('E107 writes that commit before the read is confirmed wait, even if the read needs a time entry', () => {
+test('writes that commit before the read is confirmed wait, even if the read needs a time entry', () => {
   const t = leader();
   const sink = new RecordingSink();
   const command = setCommand('a', 'old', 100);

@@ -70,7 +70,7 @@ test('a read after an acknowledged write sees it', () => {
   expect(sink.lines).toEqual(['1: ok', '2: "1"', '3: nil']);
 });
 
-test('E107 pipelined SET, GET, SET, GET on one connection take effect in their order', () => {
+test('pipelined SET, GET, SET, GET on one connection take effect in their order', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   // Submit them as the gateway does: reads that follow pending writes go through the log.
@@ -93,7 +93,7 @@ test('writes of many connections share one entry, and each gets its own reply', 
   for (const [i, sink] of sinks.entries()) expect(sink.lines).toEqual([`${i}: ${i + 1}`]);
 });
 
-test('E33 commands that don’t fit in one entry are split across several, in order', () => {
+test('commands that don’t fit in one entry are split across several, in order', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   const before = t.entries().length;
@@ -117,7 +117,7 @@ test('a malformed command gets an error and does not affect other commands', () 
   expect(sink.lines[2]).toBe('3: ok');
 });
 
-test('E105 a read of an expired key appends a time entry, and finds the key gone', () => {
+test('a read of an expired key appends a time entry, and finds the key gone', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 1, setCommand('a', '1', 100));
@@ -155,7 +155,7 @@ test('a read that needs a time entry does not block reads on other connections',
   expect(sink.lines.at(-1)).toBe('3: nil');
 });
 
-test('E107 a read waits for an earlier read on its connection that needs a time entry, and sees no older state', () => {
+test('a read waits for an earlier read on its connection that needs a time entry, and sees no older state', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   const writer = new RecordingSink();
@@ -174,7 +174,7 @@ test('E107 a read waits for an earlier read on its connection that needs a time 
   expect(sink.lines).toEqual(['3: [nil "new"]', '4: "new"', '5: "new"']);
 });
 
-test('E107 a read that needs a time entry is answered before a later write on its connection is applied', () => {
+test('a read that needs a time entry is answered before a later write on its connection is applied', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 1, setCommand('a', 'old', 100));
@@ -187,7 +187,7 @@ test('E107 a read that needs a time entry is answered before a later write on it
   expect(sink.lines).toEqual(['1: ok', '2: nil', '3: ok']);
 });
 
-test('E105 a multi-key read that needs a time entry returns a complete reply', () => {
+test('a multi-key read that needs a time entry returns a complete reply', () => {
   const t = new ReplicaUnderTest().lead();
   const sink = new RecordingSink();
   write(t, sink, 1, setCommand('a', '1', 100));
@@ -257,7 +257,7 @@ test('a rejection names the leader’s node', () => {
   expect(sink.lines.sort()).toEqual(['1 rejected NOT_LEADER 3: set a=1', '2 rejected NOT_LEADER 3: get a']);
 });
 
-test('E31 writes above the limit on uncommitted bytes are rejected with OVERLOADED, and later writes are accepted again', () => {
+test('writes above the limit on uncommitted bytes are rejected with OVERLOADED, and later writes are accepted again', () => {
   const t = new ReplicaUnderTest([1, 2, 3], { uncommittedBytesMax: 4096 }).lead();
   const sink = new RecordingSink();
   for (let i = 0; i < 10; i++) {
@@ -296,7 +296,7 @@ test('a checkpoint is written once the log has grown enough, and the log is trun
   expect(sink.lines.every((line) => line.endsWith(': ok'))).toBe(true);
 });
 
-test('E32 while apply lags far behind commit, new writes are rejected instead of queued, until it catches up', () => {
+test('while apply lags far behind commit, new writes are rejected instead of queued, until it catches up', () => {
   const t = new ReplicaUnderTest([1], { committedBytesMax: 1 << 30, uncommittedBytesMax: 1 << 30 }).lead();
   const sink = new RecordingSink();
   // Each write gets its own durable, committed entry. Nothing is applied in the meantime.

@@ -26,7 +26,7 @@ function raise(): Uint8Array {
   return w.take();
 }
 
-it('E125 the node exits at the version raise, and applies no later entry', () => {
+it('the node exits at the version raise, and applies no later entry', () => {
   const kv = older();
   const under = new ReplicaUnderTest([1], {}, kv).lead();
   const sink = { onResult: () => undefined, onRejected: () => undefined };

@@ -1,5 +1,5 @@
 /**
- * E113: after the event loop was blocked, timers fire late and before the sockets are read. The test simulates the
+ * After the event loop was blocked, timers fire late and before the sockets are read. The test simulates the
  * loop.
  */
 import { expect, test, vi } from 'vitest';
@@ -134,7 +134,7 @@ function follower(flush = (): void => undefined): Follower {
   return { timers, world, host, replica, heartbeat, sign: () => frame(null) };
 }
 
-test('E113 silence for an election timeout makes a follower campaign', () => {
+test('silence for an election timeout makes a follower campaign', () => {
   const { timers, replica } = follower();
   for (let i = 0; i < ELECTION_TICKS + 1; i++) {
     timers.fire();
@@ -143,7 +143,7 @@ test('E113 silence for an election timeout makes a follower campaign', () => {
   expect(replica.raft.role).toBe('precandidate');
 });
 
-test('E113 a tick that fires before pending heartbeats are read starts no election', () => {
+test('a tick that fires before pending heartbeats are read starts no election', () => {
   const { timers, replica, heartbeat } = follower();
   for (let i = 0; i < 50; i++) {
     for (let k = 0; k < ELECTION_TICKS - 1; k++) {
@@ -158,7 +158,7 @@ test('E113 a tick that fires before pending heartbeats are read starts no electi
   }
 });
 
-test('E113 ticks missed in a stall count once', () => {
+test('ticks missed in a stall count once', () => {
   const { timers, replica } = follower();
   for (let i = 0; i < ELECTION_TICKS - 2; i++) {
     timers.fire();
@@ -176,7 +176,7 @@ function passTick({ timers, world }: Follower): void {
   timers.turn();
 }
 
-test('E113 a stall wakes no quiesced group while frames from its leader’s node wait in the socket', () => {
+test('a stall wakes no quiesced group while frames from its leader’s node wait in the socket', () => {
   const node = follower();
   const { timers, world, replica } = node;
   node.heartbeat(true);
@@ -199,7 +199,7 @@ test.each([
   ['four election timeouts', 4, false],
   ['one election timeout while its link is down', 1, true],
 ])(
-  'E111 E113 silence from the leader’s node for %s wakes a quiesced follower, which campaigns',
+  'silence from the leader’s node for %s wakes a quiesced follower, which campaigns',
   (_what, factor, isDown) => {
     const node = follower();
     node.heartbeat(true);
@@ -246,7 +246,7 @@ test('after a long turn, a frame waits until all sockets are read', () => {
   expect(endEvent()).toBe(1);
 });
 
-test('E113 a frame starts no early turn while a tick is due, since other sockets may hold heartbeats', () => {
+test('a frame starts no early turn while a tick is due, since other sockets may hold heartbeats', () => {
   const { timers, replica, heartbeat, endEvent } = followerWithEarlyTurns();
   const tick = vi.spyOn(replica, 'tick');
   timers.fire();

@@ -62,7 +62,7 @@ class ClockHosts extends TestHosts {
 
 describe('a clock that jumps', () => {
   test.each([YEARS_MS, 3_600_000, -3_600_000])(
-    'E106 by %i ms on the leader leaves the log’s time alone, and moves leadership to a node with a correct clock',
+    'by %i ms on the leader leaves the log’s time alone, and moves leadership to a node with a correct clock',
     (jumpMs) => {
       const hosts = new ClockHosts(3);
       const old = hosts.leadBy(1);
@@ -93,7 +93,7 @@ describe('a clock that jumps', () => {
     },
   );
 
-  test('E88 backward never revives an item, or extends an earlier TTL', () => {
+  test('backward never revives an item, or extends an earlier TTL', () => {
     const hosts = new ClockHosts(3);
     const leader = hosts.leadBy(1);
     expect(hosts.reply(leader, setCommand('short', 'v', 200), false)).toBe('1: ok');
@@ -121,7 +121,7 @@ describe('a clock that jumps', () => {
     expect(Math.abs((hosts.stamps()[0] as number) - leader.clock.wallMs())).toBeLessThan(200);
   });
 
-  test('E106 forward leaves the log’s time alone, even if a node has been down for a long time', () => {
+  test('forward leaves the log’s time alone, even if a node has been down for a long time', () => {
     const hosts = new ClockHosts(3);
     const leader = hosts.leadBy(1);
     hosts.peers.isolate(3);
@@ -174,7 +174,7 @@ test('a leader with a wrong clock stays the leader if no replica with a better c
   expect(hosts.leading()).toBe(leader);
 });
 
-test('E87 replicas whose clocks are 1 h ahead or three times as fast have the same state at every index', () => {
+test('replicas whose clocks are 1 h ahead or three times as fast have the same state at every index', () => {
   const hosts = new ClockHosts(3, { wallOffsetsMs: [0, 3_600_000, 0], rates: [1, 1, 3] });
   const sink = new RecordingSink();
   let sent = 0;
@@ -198,7 +198,7 @@ test('E87 replicas whose clocks are 1 h ahead or three times as fast have the sa
   expect(sink.lines.length).toBeGreaterThan(200);
 });
 
-test('E88 E105 across leader changes, expired keys stay expired, and a key’s lifetime is off by at most the clock offset', () => {
+test('across leader changes, expired keys stay expired, and a key’s lifetime is off by at most the clock offset', () => {
   const apartMs = 800;
   const hosts = new ClockHosts(3, { wallOffsetsMs: [0, -400, 400] });
   const honest = hosts.world.clock;

@@ -68,7 +68,7 @@ test('a node uses its own clock while a majority agrees with it, and the majorit
 });
 
 test.each([HOUR_MS, -HOUR_MS])(
-  'E106 a jump of its own clock by %i ms is ignored before the next frame',
+  'a jump of its own clock by %i ms is ignored before the next frame',
   (jumpMs) => {
     const node = new Node('abc').hear(2, 0).hear(3, 0);
     node.ownOffsetMs = jumpMs;
@@ -80,7 +80,7 @@ test.each([HOUR_MS, -HOUR_MS])(
   },
 );
 
-test('E106 a machine has one vote, however many processes it runs', () => {
+test('a machine has one vote, however many processes it runs', () => {
   const node = new Node('aaaaabc');
   node.ownOffsetMs = HOUR_MS;
   for (const peer of [2, 3, 4, 5]) node.hear(peer, HOUR_MS);
@@ -91,7 +91,7 @@ test('E106 a machine has one vote, however many processes it runs', () => {
   expect(other.errorMs).toBe(0);
 });
 
-test('E106 machines that are down count toward the majority, so two wrong clocks of five are ignored', () => {
+test('machines that are down count toward the majority, so two wrong clocks of five are ignored', () => {
   const node = new Node('abcde').hear(2, 0).hear(3, 0).pass(3000);
   node.ownOffsetMs = HOUR_MS;
   expect(node.hear(2, HOUR_MS).hear(3, 0).errorMs).toBe(0);
@@ -110,7 +110,7 @@ test('without a majority, the time continues by the monotonic clock', () => {
 });
 
 test.each([HOUR_MS, -HOUR_MS])(
-  'E127 a correction of clocks that were off by %i ms counts before the next tick',
+  'a correction of clocks that were off by %i ms counts before the next tick',
   (offMs) => {
     const node = new Node('abc');
     node.ownOffsetMs = offMs;
@@ -127,7 +127,7 @@ test.each([HOUR_MS, -HOUR_MS])(
 );
 
 test.each([HOUR_MS, -HOUR_MS])(
-  'E127 after a jump by %i ms, the time is in doubt until a peer tells more',
+  'after a jump by %i ms, the time is in doubt until a peer tells more',
   (jumpMs) => {
     const afterJump = (): Node => {
       const node = new Node('abc').hear(2, 0).hear(3, 0);
@@ -183,7 +183,7 @@ test('a node that hears too few machines takes the majority’s time from a peer
   ]);
 });
 
-test('E127 without a majority, absolute times follow the reachable clocks only if all of them are earlier', () => {
+test('without a majority, absolute times follow the reachable clocks only if all of them are earlier', () => {
   const node = new Node('abcde').hear(2, 0).hear(3, 0).pass(3000);
   node.ownOffsetMs = -HOUR_MS;
   expect(node.pass(0).cluster.wallMs()).toBe(node.trueMs);

@@ -1,4 +1,4 @@
-/** E65: a leader with a stalled disk keeps sending heartbeats, so it must give up leadership by itself. */
+/** A leader with a stalled disk keeps sending heartbeats, so it must give up leadership by itself. */
 import { describe, expect, it } from 'vitest';
 import { RaftFrameWriter } from '../../../../src/replication/codec/index.js';
 import { RecordingSink, setCommand } from '../../../support/loop/commands.js';
@@ -54,7 +54,7 @@ class Scene {
 }
 
 describe('a stalled disk', () => {
-  it('E65 below the time limit changes nothing: heartbeats continue, and the write is answered late', () => {
+  it('below the time limit changes nothing: heartbeats continue, and the write is answered late', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     const { term } = leader.replica(1).raft;
@@ -69,7 +69,7 @@ describe('a stalled disk', () => {
     expect(leader.count('leaderships_given_up_total')).toBe(0);
   });
 
-  it('E65 does not include a long write that makes progress', () => {
+  it('does not include a long write that makes progress', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     scene.hang(leader);
@@ -82,7 +82,7 @@ describe('a stalled disk', () => {
     expect(leader.count('leaderships_given_up_total')).toBe(1);
   });
 
-  it('E65 on the leader: another replica soon takes over and serves, without a missed heartbeat', () => {
+  it('on the leader: another replica soon takes over and serves, without a missed heartbeat', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     scene.hang(leader);
@@ -99,7 +99,7 @@ describe('a stalled disk', () => {
     expect(scene.sink.lines).toContain('1: ok');
   });
 
-  it('E65 while it hangs the node neither campaigns nor takes a leadership over', () => {
+  it('while it hangs the node neither campaigns nor takes a leadership over', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     scene.hang(leader);
@@ -121,7 +121,7 @@ describe('a stalled disk', () => {
     scene.expectRecovery();
   });
 
-  it('E65 if no replica takes over, the leader steps down and the others hold an election', () => {
+  it('if no replica takes over, the leader steps down and the others hold an election', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     for (const node of hosts.nodes) {
@@ -137,7 +137,7 @@ describe('a stalled disk', () => {
     scene.expectRecovery();
   });
 
-  it('E65 a leader that is needed for the quorum stays the leader', () => {
+  it('a leader that is needed for the quorum stays the leader', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     const away = hosts.node((leader.id % 3) + 1);
@@ -152,7 +152,7 @@ describe('a stalled disk', () => {
     scene.expectRecovery();
   });
 
-  it('E65 a sole voter has no replica to transfer leadership to', () => {
+  it('a sole voter has no replica to transfer leadership to', () => {
     const scene = new Scene(1);
     scene.hang(scene.leader);
     scene.hosts.world.run(5000);
@@ -160,7 +160,7 @@ describe('a stalled disk', () => {
     scene.expectRecovery();
   });
 
-  it('E65 on a follower delays no other replica', () => {
+  it('on a follower delays no other replica', () => {
     const scene = new Scene();
     const { leader, hosts } = scene;
     const slow = hosts.node((leader.id % 3) + 1);

@@ -27,7 +27,7 @@ function flood(node: TestNode): { replied: number } {
   return count;
 }
 
-test('E85 a group that floods its node does not block other groups’ reads and writes', () => {
+test('a group that floods its node does not block other groups’ reads and writes', () => {
   const hosts = new TestHosts(1, { raft: { uncommittedBytesMax: 64 << 20 } });
   hosts.flushMs = () => FLUSH_MS;
   for (const group of [HOT, ...OTHERS]) hosts.addGroup(group);

@@ -53,7 +53,7 @@ test.each([2, 3])('%i nodes elect one leader, replicate to all and answer', (cou
   expect([...leaders]).toEqual([leader.id]);
 });
 
-test('E108 when two groups’ rounds share a frame, only the group whose peer is still in the same term is confirmed', () => {
+test('when two groups’ rounds share a frame, only the group whose peer is still in the same term is confirmed', () => {
   const hosts = new TestHosts(3, { remember: true });
   for (const group of [1, 2]) hosts.addGroup(group);
   hosts.start();
@@ -99,7 +99,7 @@ test('many groups of one node share a write', () => {
   }
 });
 
-test('E102 commands that come while a write is in flight share the next one', () => {
+test('commands that come while a write is in flight share the next one', () => {
   const hosts = new TestHosts(1);
   hosts.addGroup(1);
   hosts.start();
@@ -164,7 +164,7 @@ test('a follower that was offline catches up from the log', () => {
   expect(away.machines.get(1)?.itemCount).toBe(300);
 });
 
-test('E55 a follower behind a truncated log catches up from a snapshot, and continues to replicate', () => {
+test('a follower behind a truncated log catches up from a snapshot, and continues to replicate', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1, { bytes: 1 << 30, entries: 20 });
   hosts.start();
@@ -186,7 +186,7 @@ test('E55 a follower behind a truncated log catches up from a snapshot, and cont
   for (const node of hosts.nodes) expect(node.fatals).toEqual([]);
 });
 
-test('E59 a snapshot eventually arrives even if its link breaks repeatedly', () => {
+test('a snapshot eventually arrives even if its link breaks repeatedly', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1, { bytes: 1 << 30, entries: 20 });
   hosts.start();
@@ -210,7 +210,7 @@ test('E59 a snapshot eventually arrives even if its link breaks repeatedly', () 
   for (const node of hosts.nodes) expect(node.fatals).toEqual([]);
 });
 
-test('E100 malformed frames are dropped and counted, and the node keeps running', () => {
+test('malformed frames are dropped and counted, and the node keeps running', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1);
   hosts.start();
@@ -230,7 +230,7 @@ test('E100 malformed frames are dropped and counted, and the node keeps running'
   expect(sink.lines).toEqual(['1: ok']);
 });
 
-test('E24 messages for another replica, of another sender, or of an unknown group are dropped and counted', () => {
+test('messages for another replica, of another sender, or of an unknown group are dropped and counted', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1);
   const node = hosts.node(1);
@@ -273,7 +273,7 @@ test('messages from and to removed replicas are counted as fenced', () => {
   expect(fenced()).toBe(2);
 });
 
-test('E63 after a failed write the process exits, and none of the write was acknowledged', () => {
+test('after a failed write the process exits, and none of the write was acknowledged', () => {
   const hosts = new TestHosts(1);
   hosts.addGroup(1);
   hosts.start();
@@ -287,7 +287,7 @@ test('E63 after a failed write the process exits, and none of the write was ackn
   expect(sink.lines).toEqual([]);
 });
 
-test('E63 after a failed write no turn runs, although the process takes a while to exit', () => {
+test('after a failed write no turn runs, although the process takes a while to exit', () => {
   const hosts = new TestHosts(3, { remember: true });
   hosts.addGroup(1);
   hosts.start();
@@ -321,7 +321,7 @@ test('a node whose clock is far off its peers’ does not campaign', () => {
   expect(off.roles.map(({ change }) => change.role).filter((role) => role !== 'follower')).toEqual([]);
 });
 
-test('E106 a leader whose clock is years ahead takes its timestamps from the other clocks', () => {
+test('a leader whose clock is years ahead takes its timestamps from the other clocks', () => {
   const hosts = new TestHosts(3, { wallOffsetsMs: [315_000_000_000, 0, 0] });
   hosts.addGroup(1);
   hosts.start();

@@ -37,7 +37,7 @@ test.each([
   ['stale', STALE, NO_QUEUE],
   ['internal', Consistency.linearizable, NO_QUEUE],
   ['linearizable', Consistency.linearizable, 2],
-])('E147 %s reads never miss a key while a snapshot is installed', (_name, flags, queueId) => {
+])('%s reads never miss a key while a snapshot is installed', (_name, flags, queueId) => {
   const { hosts, away } = lagging();
   const replica = away.replica(1);
   const sink = new RecordingSink();

@@ -35,7 +35,7 @@ function recordWrites({ store }: TestNode): number[] {
 }
 
 describe('large values', () => {
-  it('E114 of many shards and clients at once are written one by one, and all arrive', () => {
+  it('of many shards and clients at once are written one by one, and all arrive', () => {
     const groups = [1, 2, 3, 4];
     const hosts = startHosts(groups);
     // Everything arrives at this node during its first write.
@@ -59,7 +59,7 @@ describe('large values', () => {
     expect(fetches.map((fetch) => fetch.mock.calls.length)).toEqual([0, 0, 0]);
   });
 
-  it('E114 are applied from memory, however large they are', () => {
+  it('are applied from memory, however large they are', () => {
     const hosts = startHosts([1]);
     const fetches = hosts.nodes.map(({ store }) => vi.spyOn(store, 'fetch'));
     const sink = new RecordingSink();

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 
 import { PeerDiskStatus } from '../../../../src/replication/host/disk-health.js';
 
-test('E63 a node counts as low on disk for a while after space is freed; for peers, the latest report counts', () => {
+test('a node counts as low on disk for a while after space is freed; for peers, the latest report counts', () => {
   let nowMs = 0;
   let hasRoom = true;
   const room = new PeerDiskStatus({ monoMs: () => nowMs, wallMs: () => nowMs }, () => hasRoom);

@@ -45,7 +45,7 @@ test('a Ready waits for its write, and its messages are sent afterward', () => {
   expect(r.take()).toEqual(['a persisted 2', 'b persisted 1', 'send a 2', 'send b 3', 'send a 4']);
 });
 
-test('E102 a Ready that arrives while a write is in flight waits for the next write', () => {
+test('a Ready that arrives while a write is in flight waits for the next write', () => {
   const r = new Recorder();
   const a = r.replica('a');
   r.durability.add(a, 1, true, to(2));
@@ -58,7 +58,7 @@ test('E102 a Ready that arrives while a write is in flight waits for the next wr
   expect(r.take()).toEqual(['a persisted 2', 'send a 3']);
 });
 
-test('E102 a Ready with nothing to persist does not wait if its replica has no write in flight', () => {
+test('a Ready with nothing to persist does not wait if its replica has no write in flight', () => {
   const r = new Recorder();
   const a = r.replica('a');
   const b = r.replica('b');
@@ -70,7 +70,7 @@ test('E102 a Ready with nothing to persist does not wait if its replica has no w
   expect(r.take()).toEqual(['a persisted 2', 'send a 3']);
 });
 
-test('E102 a Ready without anything to persist waits for its own replica’s earlier ones', () => {
+test('a Ready without anything to persist waits for its own replica’s earlier ones', () => {
   const r = new Recorder();
   const a = r.replica('a');
   r.durability.add(a, 1, true, to(2));
@@ -83,7 +83,7 @@ test('E102 a Ready without anything to persist waits for its own replica’s ear
   expect(r.take()).toEqual(['a persisted 3', 'send a 2', 'send a 3', 'send a 4']);
 });
 
-test('E102 a Ready waits for the newest write with its replica’s data, not for an older write in flight', () => {
+test('a Ready waits for the newest write with its replica’s data, not for an older write in flight', () => {
   const r = new Recorder();
   const a = r.replica('a');
   r.durability.add(a, 1, true, []);
@@ -97,7 +97,7 @@ test('E102 a Ready waits for the newest write with its replica’s data, not for
   expect(r.take()).toEqual(['a persisted 3', 'send a 5']);
 });
 
-test('E102 two writes in flight are an internal error', () => {
+test('two writes in flight are an internal error', () => {
   const r = new Recorder();
   r.durability.onWriteStarted();
   expect(() => r.durability.onWriteStarted()).toThrow('a log write is already in flight');

@@ -30,7 +30,7 @@ function collectGarbage(): void {
   (runInNewContext('gc') as () => void)();
 }
 
-test('E84 a removed replica answers waiting commands, and then gets no ticks or turns and sends nothing', () => {
+test('a removed replica answers waiting commands, and then gets no ticks or turns and sends nothing', () => {
   const hosts = new TestHosts(3, { remember: true });
   for (const group of [1, 2]) hosts.addGroup(group);
   hosts.start();
@@ -64,7 +64,7 @@ test('E84 a removed replica answers waiting commands, and then gets no ticks or 
   expect([...host.all()].map(({ group }) => group)).toEqual([2]);
 });
 
-test('E84 the host keeps no reference to a removed replica, so its memory is freed', async () => {
+test('the host keeps no reference to a removed replica, so its memory is freed', async () => {
   const hosts = new TestHosts(1);
   for (const group of [1, 2]) hosts.addGroup(group);
   hosts.start();

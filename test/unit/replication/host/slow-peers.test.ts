@@ -22,7 +22,7 @@ function writes(hosts: TestHosts, node: TestNode, sink: RecordingSink, count: nu
 }
 
 describe('a follower that accepts nothing', () => {
-  it('E35 delays no other replica, and costs the leader at most one window and its log tail', () => {
+  it('delays no other replica, and costs the leader at most one window and its log tail', () => {
     const hosts = new TestHosts(3);
     hosts.addGroup(1);
     hosts.start();
@@ -48,7 +48,7 @@ describe('a follower that accepts nothing', () => {
 });
 
 describe('a suspect replica', () => {
-  it('E103 never votes or acknowledges, so a group of three needs both other replicas', () => {
+  it('never votes or acknowledges, so a group of three needs both other replicas', () => {
     const hosts = new TestHosts(3, { remember: true });
     const voters = [1, 2, 3];
     for (const node of hosts.nodes) {
@@ -128,7 +128,7 @@ describe('a misbehaving snapshot sender', () => {
     bytes: new Uint8Array(length),
   });
 
-  it('E54 lost, repeated, reordered or excess chunks abort the transfer; the next one resumes or restarts', () => {
+  it('lost, repeated, reordered or excess chunks abort the transfer; the next one resumes or restarts', () => {
     for (const wrong of [chunk(1, 20_000, 10_000), chunk(1, 0, 10_000), chunk(1, 10_000, bytes)]) {
       const { send, replies, node } = receiver();
       send(offerOf(1));
@@ -148,7 +148,7 @@ describe('a misbehaving snapshot sender', () => {
     }
   });
 
-  it('E54 a complete but corrupt file is discarded, and none of it is loaded', () => {
+  it('a complete but corrupt file is discarded, and none of it is loaded', () => {
     const { send, replies, node, hosts } = receiver();
     send(offerOf(1));
     for (let at = 0; at < bytes; at += 100_000) send(chunk(1, at, 100_000));
@@ -159,7 +159,7 @@ describe('a misbehaving snapshot sender', () => {
     expect([node.replica(1).appliedIndex, node.replica(1).snapshotsInstalled]).toEqual([0, 0]);
   });
 
-  it('E54 an offer from an old leader is rejected', () => {
+  it('an offer from an old leader is rejected', () => {
     const { send, replies, node } = receiver();
     node.replica(1).raft.step({
       type: 'heartbeat',
@@ -176,7 +176,7 @@ describe('a misbehaving snapshot sender', () => {
     ]);
   });
 
-  it('E59 a silent sender loses its slot after a while, and the received data is kept', () => {
+  it('a silent sender loses its slot after a while, and the received data is kept', () => {
     const { send, replies, node, hosts } = receiver();
     hosts.start();
     send(offerOf(1));

@@ -56,7 +56,7 @@ class Scene {
   }
 }
 
-test('E115 a snapshot is sent at the configured rate, and its progress is visible', () => {
+test('a snapshot is sent at the configured rate, and its progress is visible', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 }, 400_000);
   scene.fill(80, 60);
   scene.hosts.peers.healAll();
@@ -102,7 +102,7 @@ test('the old state’s memory is released before a snapshot is loaded', () => {
   scene.expectSound();
 });
 
-test('E59 a stream resumes after its link breaks, and only data that was in flight is sent twice', () => {
+test('a stream resumes after its link breaks, and only data that was in flight is sent twice', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 }, 400_000);
   scene.fill(80, 60);
   const { world, peers } = scene.hosts;
@@ -130,7 +130,7 @@ test('E59 a stream resumes after its link breaks, and only data that was in flig
   scene.expectSound();
 });
 
-test('E115 a stream that is slower than the writes retains more log with every restart, and finishes', () => {
+test('a stream that is slower than the writes retains more log with every restart, and finishes', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 8, logBytesMax: 200_000 }, 500_000);
   scene.fill(80, 60);
   scene.hosts.peers.healAll();
@@ -152,7 +152,7 @@ test('E115 a stream that is slower than the writes retains more log with every r
   scene.expectSound();
 });
 
-test('E115 a stream that cannot catch up reports that, keeps the log bounded, and retries with increasing delays', () => {
+test('a stream that cannot catch up reports that, keeps the log bounded, and retries with increasing delays', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 8, logBytesMax: 100_000 }, 100_000);
   scene.fill(80, 60);
   scene.hosts.peers.healAll();
@@ -175,7 +175,7 @@ test('E115 a stream that cannot catch up reports that, keeps the log bounded, an
   scene.expectSound();
 });
 
-test('E55 the log after a snapshot is retained until the receiver has caught up', () => {
+test('the log after a snapshot is retained until the receiver has caught up', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 8 }, 500_000);
   scene.fill(80, 60);
   scene.hosts.peers.healAll();
@@ -199,7 +199,7 @@ test('E55 the log after a snapshot is retained until the receiver has caught up'
   scene.expectSound();
 });
 
-test('E58 an unreadable checkpoint is replaced with a new one instead of being retried', () => {
+test('an unreadable checkpoint is replaced with a new one instead of being retried', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 });
   scene.fill(80, 60);
   const { leader, away } = scene;
@@ -222,7 +222,7 @@ test('E58 an unreadable checkpoint is replaced with a new one instead of being r
   scene.expectSound();
 });
 
-test('E58 a checkpoint that the receiver finds corrupt is replaced with a new one instead of being resent', () => {
+test('a checkpoint that the receiver finds corrupt is replaced with a new one instead of being resent', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 });
   scene.fill(80, 60);
   const { leader, away } = scene;
@@ -246,7 +246,7 @@ test('E58 a checkpoint that the receiver finds corrupt is replaced with a new on
   scene.expectSound();
 });
 
-test('E59 if all acknowledgements of an installed snapshot are lost, the leader learns of it on its next offer, and continues', () => {
+test('if all acknowledgements of an installed snapshot are lost, the leader learns of it on its next offer, and continues', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 });
   // The file is smaller than a window, so it's sent without any acknowledgement.
   scene.fill(80, 20);
@@ -283,7 +283,7 @@ test('a leader that is deposed during a stream stops retaining log entries for i
   scene.expectSound();
 });
 
-test('E63 a snapshot that would fill the disk is rejected, and accepted once there is space', () => {
+test('a snapshot that would fill the disk is rejected, and accepted once there is space', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 20 });
   scene.fill(80, 60);
   const { hosts, away } = scene;

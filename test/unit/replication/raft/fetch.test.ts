@@ -86,7 +86,7 @@ test('fetched entries are dropped if the follower or the term has moved on', () 
   expect(deposed.raft.hasReady()).toBe(false);
 });
 
-test('E55 if the entries were compacted meanwhile the follower needs a snapshot, which is requested once', () => {
+test('if the entries were compacted meanwhile the follower needs a snapshot, which is requested once', () => {
   const { raft, fetch } = makeFetching();
   raft.onFetched(fetch.id, null);
   expect(settle(raft).flatMap((ready) => ready.snapshotsWanted)).toEqual([2]);
@@ -100,7 +100,7 @@ test('fetched entries that contradict the log stop the replica', () => {
   expect(() => raft.onFetched(fetch.id, makeEntries([2], 4))).toThrow('expected 1');
 });
 
-test('E5 E33 after a restart the committed entries come page by page, none skipped, none twice', () => {
+test('after a restart the committed entries come page by page, none skipped, none twice', () => {
   for (const committedBytesMax of [1, 26, 52, 53, 1000]) {
     const log = makeEntries(Array.from({ length: 20 }, () => 1));
     const raft = makeFollower(
@@ -122,7 +122,7 @@ test('E5 E33 after a restart the committed entries come page by page, none skipp
   }
 });
 
-test('E32 the next page is delivered once the previous one is applied', () => {
+test('the next page is delivered once the previous one is applied', () => {
   const cluster = new RaftCluster(makeConfiguration([1]), () => ({ committedBytesMax: 30 }));
   const raft = cluster.raft(1);
   raft.tick(true);

@@ -99,7 +99,7 @@ test('a second leader of the same term is ignored', () => {
   expectNoEffect(leader, makeMessage('append', { from: 3, term: leader.term }));
 });
 
-test('E40 a removed sender is notified of its removal, unless it was never a member or has the same configuration', () => {
+test('a removed sender is notified of its removal, unless it was never a member or has the same configuration', () => {
   const configuration = makeConfiguration([1, 3, 4], { version: 5, highestId: 6 });
   const make = (): Raft => makeFollower(IDS, [], {}, { configuration });
   const stranger = (from: number, configurationVersion: number): Message =>
@@ -125,7 +125,7 @@ test('E40 a removed sender is notified of its removal, unless it was never a mem
   expect(behind.term).toBe(9);
 });
 
-test('E24 a message for an earlier replica on this node is dropped', () => {
+test('a message for an earlier replica on this node is dropped', () => {
   const raft = makeFollower(IDS);
   expect(raft.step(makeMessage('append', { to: 9, term: 5 }))).toBe('unknown_sender');
   expect([raft.term, raft.hasReady()]).toEqual([0, false]);
@@ -142,27 +142,24 @@ test('a replica that is told of its removal reports it to the host, unless it ha
 
 const FAR = [2 ** 40, 2 ** 53 - 1];
 
-test.each(MESSAGE_TYPES)(
-  'E146 a %s with an impossibly high term or configuration version is dropped',
-  (type) => {
-    for (const make of [() => makeFollower(IDS, makeEntries([1])), () => makeLeader(IDS, makeEntries([1]))]) {
-      for (const far of FAR) {
-        for (const fields of [{ term: far }, { configurationVersion: far }]) {
-          const raft = make();
-          settle(raft);
-          const before = raft.status();
-          const verdict = raft.step({ ...makeMessage(type, { term: raft.term }), ...fields } as Message);
-          // A leader ignores another leader of its own term, regardless of what else is wrong with the message.
-          expect(['leap', 'malformed']).toContain(verdict);
-          expect(raft.status()).toEqual(before);
-          expect(raft.hasReady()).toBe(false);
-        }
+test.each(MESSAGE_TYPES)('a %s with an impossibly high term or configuration version is dropped', (type) => {
+  for (const make of [() => makeFollower(IDS, makeEntries([1])), () => makeLeader(IDS, makeEntries([1]))]) {
+    for (const far of FAR) {
+      for (const fields of [{ term: far }, { configurationVersion: far }]) {
+        const raft = make();
+        settle(raft);
+        const before = raft.status();
+        const verdict = raft.step({ ...makeMessage(type, { term: raft.term }), ...fields } as Message);
+        // A leader ignores another leader of its own term, regardless of what else is wrong with the message.
+        expect(['leap', 'malformed']).toContain(verdict);
+        expect(raft.status()).toEqual(before);
+        expect(raft.hasReady()).toBe(false);
       }
     }
-  },
-);
+  }
+});
 
-test('E146 a snapshot with an impossibly high index, configuration version or id is dropped', () => {
+test('a snapshot with an impossibly high index, configuration version or id is dropped', () => {
   const raft = makeFollower(IDS, makeEntries([1]));
   const configuration = makeConfiguration(IDS);
   for (const snapshot of [
@@ -174,7 +171,7 @@ test('E146 a snapshot with an impossibly high index, configuration version or id
   }
 });
 
-test('E146 terms after a year of elections, and after a recovery, are accepted; a new replica accepts any term of its group', () => {
+test('terms after a year of elections, and after a recovery, are accepted; a new replica accepts any term of its group', () => {
   const away = makeFollower(IDS, makeEntries([1]));
   expect(away.step(makeMessage('heartbeat', { term: 2 ** 31 }))).toBe('taken');
   expect(away.term).toBe(2 ** 31);
@@ -183,7 +180,7 @@ test('E146 terms after a year of elections, and after a recovery, are accepted; 
   expect(fresh.step(makeMessage('heartbeat', { term: 2 ** 53 - 1 }))).toBe('leap');
 });
 
-test('E295 a new replica that replays an old configuration measures jumps from the version at which it joined', () => {
+test('a new replica that replays an old configuration measures jumps from the version at which it joined', () => {
   const raft = makeFollower(IDS, [], { id: 4 }, { configuration: NO_CONFIGURATION });
   const head = { to: 4, configurationVersion: 2 ** 34 };
   const data = configurationEntries.encode(makeConfiguration(IDS));
@@ -195,7 +192,7 @@ test('E295 a new replica that replays an old configuration measures jumps from t
   expect(raft.step(makeMessage('heartbeat', { ...head, configurationVersion: 2 ** 35 }))).toBe('leap');
 });
 
-test('E146 a replica in the highest possible term does not campaign, and does not crash', () => {
+test('a replica in the highest possible term does not campaign, and does not crash', () => {
   const raft = makeFollower(IDS, [], {}, { hardState: { term: 2 ** 53 - 1, vote: 0, commit: 0 } });
   for (let i = 0; i < 100; i++) raft.tick(true);
   raft.campaign();

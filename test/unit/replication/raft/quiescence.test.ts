@@ -223,7 +223,7 @@ test('a quiesced follower rejects votes and prevotes; a leader that receives a v
   expect(cluster.raft(1).term).toBe(term);
 });
 
-test('E111 followers that learn that their leader is gone campaign within one election timeout', () => {
+test('followers that learn that their leader is gone campaign within one election timeout', () => {
   const cluster = makeAsleep();
   cluster.at(1).crash();
   for (const id of [2, 3]) cluster.raft(id).wake(true);

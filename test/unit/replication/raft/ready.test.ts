@@ -72,7 +72,7 @@ test('votes and acknowledgements wait for the disk; requests, rejections and hea
   ]);
 });
 
-test('E25 entries that were overwritten before they were durable do not count when they are', () => {
+test('entries that were overwritten before they were durable do not count when they are', () => {
   const raft = makeFollower();
   raft.step(makeMessage('append', { term: 1, entries: makeEntries([1, 1]) }));
   const first = raft.ready();
@@ -87,7 +87,7 @@ test('E25 entries that were overwritten before they were durable do not count wh
   expect(raft.status().persisted).toBe(2);
 });
 
-test('E18 a leader’s entries from an earlier term that become durable late do not count for the next leader’s entries', () => {
+test('a leader’s entries from an earlier term that become durable late do not count for the next leader’s entries', () => {
   const raft = makeLeader();
   raft.propose(encodeUtf8('lost'));
   const late = raft.ready();

@@ -97,7 +97,7 @@ test('a lagging replica reports a position as ahead, and notifies the reader onc
   expect(follower.resyncs).toBe(0);
 });
 
-test('E55 a replica that installs a snapshot reports earlier positions as too old, and wakes waiting readers', () => {
+test('a replica that installs a snapshot reports earlier positions as too old, and wakes waiting readers', () => {
   const scene = new Scene({ bytes: 1 << 30, entries: 10 });
   const leader = scene.hosts.leader(GROUP);
   const away = scene.hosts.node((leader.id % 3) + 1);

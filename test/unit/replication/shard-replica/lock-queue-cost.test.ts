@@ -59,7 +59,7 @@ test('waiting commands are rechecked when a lock is released, not after every en
   expect(pass).toHaveBeenCalledOnce();
 });
 
-test("E359 a batch behind its own node's stuck transaction gets an error that divides it, unless it has the same keys", () => {
+test("a batch behind its own node's stuck transaction gets an error that divides it, unless it has the same keys", () => {
   const { queue, apply } = createQueue();
   const replies: [number, boolean][] = [];
   const sink: CommandSink = {

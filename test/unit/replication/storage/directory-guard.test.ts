@@ -29,7 +29,7 @@ function failing(code: string): Error {
   return Object.assign(new Error(code), { code });
 }
 
-test('E171 a directory that vanished is reported once; one that exists is not', () => {
+test('a directory that vanished is reported once; one that exists is not', () => {
   const { world, state } = guarded();
   world.settle(20 * LOOK_MS);
   expect(state.gone).toBe(0);
@@ -38,7 +38,7 @@ test('E171 a directory that vanished is reported once; one that exists is not', 
   expect(state.gone).toBe(1);
 });
 
-test('E171 running out of file descriptors does not mean that the directory vanished', () => {
+test('running out of file descriptors does not mean that the directory vanished', () => {
   const { world, state } = guarded();
   state.error = failing('EMFILE');
   world.settle(5 * LOOK_MS);
@@ -48,7 +48,7 @@ test('E171 running out of file descriptors does not mean that the directory vani
   expect(state.gone).toBe(1);
 });
 
-test('E171 a directory with another process’s marker counts as a different directory', () => {
+test('a directory with another process’s marker counts as a different directory', () => {
   const { world, state, guard } = guarded();
   const other = new DirectoryGuard(
     { directory: DIRECTORY, files: world.disk.files(world.owner), timers: world.timers, mark: 'two' },

@@ -62,7 +62,7 @@ test('is encoded as in the golden file, and gives the same answers when decoded'
   expect(() => DiskFailures.from(Uint8Array.of(2))).toThrow('version 2');
 });
 
-test('E62 the log store records corruption found at startup and at runtime once; a power loss without fsync does not count', () => {
+test('the log store records corruption found at startup and at runtime once; a power loss without fsync does not count', () => {
   for (const sync of [true, false]) {
     const world = new StorageWorld();
     world.sync = sync;

@@ -17,7 +17,7 @@ function makeWorld(): StorageWorld {
   return world;
 }
 
-it('E63 reports when free space falls below the reserve, and when there is enough again', () => {
+it('reports when free space falls below the reserve, and when there is enough again', () => {
   const world = makeWorld();
   const { guard, states } = makeGuard(world);
   world.do((done) => guard.start(done));
@@ -43,7 +43,7 @@ it('E63 reports when free space falls below the reserve, and when there is enoug
   expect(states).toHaveLength(3);
 });
 
-it('E63 creates a ballast file if there is space for it, and deletes it once', () => {
+it('creates a ballast file if there is space for it, and deletes it once', () => {
   const world = makeWorld();
   const { guard } = makeGuard(world);
   world.do((done) => guard.start(done));

@@ -68,7 +68,7 @@ it('is written and read as in the golden file', () => {
   expect(directory.check()).toBe('');
 });
 
-it('E125 a directory with an unknown cluster version is rejected with an error that explains what to do', () => {
+it('a directory with an unknown cluster version is rejected with an error that explains what to do', () => {
   const directory = new Directory();
   directory.born(3);
   expect(directory.check()).toMatch(
@@ -135,7 +135,7 @@ it('its cluster version is raised and never lowered', () => {
   expect(directory.read()).toBe(golden['FORMAT']);
 });
 
-it('E125 after a power loss at any step of a raise the file is complete, with the old or the new version', () => {
+it('after a power loss at any step of a raise the file is complete, with the old or the new version', () => {
   for (let steps = 0; steps < 12; steps++) {
     const directory = new Directory();
     directory.born(1);

@@ -73,7 +73,7 @@ describe('LZ4', () => {
     ['a match before the start', [0x10, 7, 2, 0, 0], /2 bytes before 1/],
     ['a distance of zero', [0x10, 7, 0, 0, 0], /0 bytes before 1/],
     ['no literals at its end', [0x10, 7, 1, 0], /LZ4 block is truncated/],
-  ])('E54 rejects a block with %s before decompressing it', (_what, block, message) => {
+  ])('rejects a block with %s before decompressing it', (_what, block, message) => {
     const header = lz4Compressor.compress(new Uint8Array(0)).slice();
     new DataView(header.buffer).setUint32(header.length - 4, block.length, true);
     const frame = Buffer.concat([header, Uint8Array.from(block), new Uint8Array(4)]);
@@ -81,7 +81,7 @@ describe('LZ4', () => {
     expect(() => fastCompressor.decompress(frame, 1000)).toThrow(message);
   });
 
-  it('E54 throws if the length is not the expected one, and on every frame that ends early', () => {
+  it('throws if the length is not the expected one, and on every frame that ends early', () => {
     const plain = sample(new Prng(2), 5_000);
     const packed = lz4Compressor.compress(plain);
     expect(() => lz4Compressor.decompress(packed, 4_999)).toThrow(/more than 4999/);
@@ -91,7 +91,7 @@ describe('LZ4', () => {
     }
   });
 
-  it('E54 on any corrupt frame, throws or returns exactly the expected length', () => {
+  it('on any corrupt frame, throws or returns exactly the expected length', () => {
     const prng = new Prng(3);
     for (let i = 0; i < 2_000; i++) {
       const plain = sample(prng, 1 + prng.below(2_000));
@@ -106,7 +106,7 @@ describe('LZ4', () => {
     }
   });
 
-  it('E54 lz4-napi rejects a wrong length, and on a corrupt frame throws or returns the expected length', () => {
+  it('lz4-napi rejects a wrong length, and on a corrupt frame throws or returns the expected length', () => {
     const prng = new Prng(9);
     const plain = Uint8Array.from({ length: 2_000 }, () => prng.below(2));
     const packed = lz4Compressor.compress(plain).slice();

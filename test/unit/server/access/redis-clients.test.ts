@@ -30,7 +30,7 @@ class Server extends RespHarness {
   }
 }
 
-it('E267 a rule that is not UTF-8 is rejected, because it would apply to other keys', () => {
+it('a rule that is not UTF-8 is rejected, because it would apply to other keys', () => {
   const server = new Server();
   for (const pattern of ['\xff*', '\xe0\x80\xaa'])
     expect(server.say(server.admin, `ACL SETUSER app ~${pattern}`)).toContain('must be valid UTF-8');
@@ -312,7 +312,7 @@ describe('quotas', () => {
     expect(server.say(client, 'INCR n')).toBe(':12\r\n');
   });
 
-  it('E277 a transaction that is larger than the bucket runs, and is paid for afterwards', () => {
+  it('a transaction that is larger than the bucket runs, and is paid for afterwards', () => {
     const server = new Server();
     const client = server.app('role=writer requests=10');
     const transaction = multibulk('MULTI') + multibulk('INCR', 'n').repeat(25) + multibulk('EXEC');

@@ -227,7 +227,7 @@ it('a node that is not the coordinator forwards a call to the coordinator, once'
   expect(world.calls).toHaveLength(2);
 });
 
-it('E129 a lost reply is distinguished from a call that was never sent, and from a read-only query', () => {
+it('a lost reply is distinguished from a call that was never sent, and from a read-only query', () => {
   const world = new World(makeState(4), 2);
   const lost: ControlFailure = { code: 'OUTCOME_UNKNOWN', message: 'the connection broke' };
   world.failure = lost;

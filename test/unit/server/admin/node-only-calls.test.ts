@@ -20,12 +20,12 @@ function call(method: ControlMethod, request: object): unknown {
   return reply;
 }
 
-test('E130 node-only calls are rejected, and other replies omit the cluster’s state', () => {
+test('node-only calls are rejected, and other replies omit the cluster’s state', () => {
   for (const method of NODE_ONLY_CALLS) expect(call(method, {})).toMatchObject({ code: 'REJECTED' });
   expect(call('config', {})).toEqual({ state: new Uint8Array(0) });
 });
 
-test('E125 a hello from a build with an older format gets a reply that suggests export and import', () => {
+test('a hello from a build with an older format gets a reply that suggests export and import', () => {
   const from = makeInstance(7);
   expect(call('hello', { from, clusterId: '' })).toMatchObject({ clusterId: 'c', self: { instanceId: '' } });
   const old = { ...from, versions: { min: 1, max: FIRST_CLUSTER_VERSION - 1 } };

@@ -93,7 +93,7 @@ class World {
   }
 }
 
-it('E78 a coordinator from an earlier term is rejected, even after a restart', () => {
+it('a coordinator from an earlier term is rejected, even after a restart', () => {
   const world = new World(8);
   expect(world.ask()).toBe('STALE_COORDINATOR');
   expect(world.fenced()).toEqual({ stale_coordinator: 1 });

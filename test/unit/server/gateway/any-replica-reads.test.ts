@@ -17,7 +17,7 @@ function read(node: GatewayNode, sink: RecordingSink, token: number, flags: numb
   node.submit(sink, token, getCommand('a'), withinMs, 0, flags);
 }
 
-test('E8 reads of every level stay on a node with a replica', () => {
+test('reads of every level stay on a node with a replica', () => {
   const { w, here, sink } = world();
   read(here, sink, 1, Consistency.linearizable);
   read(here, sink, 2, readFlags(Consistency.stale, 500));
@@ -47,7 +47,7 @@ test('reads go to the leader if no local replica can serve them', () => {
   expect(sink.lines).toEqual(['1: ok']);
 });
 
-test('E107 a read that follows a write on the same connection takes the write’s route, and sees the write', () => {
+test('a read that follows a write on the same connection takes the write’s route, and sees the write', () => {
   const { w, here, sink } = world();
   here.submit(sink, 1, setCommand('a', '1'));
   read(here, sink, 2, Consistency.linearizable);
@@ -117,7 +117,7 @@ test('closing a connection drops its reads at the local replica, and unblocks th
   expect(w.node(2).replica(1).texts()).toEqual(['set a=1']);
 });
 
-test('E7 a forwarded QUORUM read stays a QUORUM read, and never uses the leader’s lease', () => {
+test('a forwarded QUORUM read stays a QUORUM read, and never uses the leader’s lease', () => {
   const { w, here, sink } = world();
   read(here, sink, 1, Consistency.quorum);
   read(here, sink, 2, Consistency.linearizable);

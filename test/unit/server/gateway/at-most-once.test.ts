@@ -56,8 +56,8 @@ function newLeader({ w }: Scene): void {
 }
 
 describe.each([
-  ['E69 where the leader is this node', 1],
-  ['E69 E117 where it was forwarded', 2],
+  ['where the leader is this node', 1],
+  ['where it was forwarded', 2],
 ] as const)('%s', (_, leader) => {
   it.each(
     REASONS.filter(
@@ -120,7 +120,7 @@ describe.each([
   });
 });
 
-test('E69 a forwarded write that was rejected is retried without the node’s session if this node is now the leader', () => {
+test('a forwarded write that was rejected is retried without the node’s session if this node is now the leader', () => {
   const s = scene(2);
   expect(sessionOf(s.handedBytes())).not.toBeNull();
   s.w.lead(1, 1, 2);
@@ -140,7 +140,7 @@ function moved({ w }: Scene): FakeReplica {
   return w.node(3).replica(1);
 }
 
-describe('E69 E117 a forwarded write', () => {
+describe('a forwarded write', () => {
   const lost: readonly (readonly [string, (s: Scene) => void])[] = [
     [
       'whose link broke when it was applied',
@@ -190,7 +190,7 @@ describe('E69 E117 a forwarded write', () => {
     expect(s.sink.lines).toEqual(['1: OUTCOME_UNKNOWN']);
   });
 
-  it('E203 in a pipeline is sent again with a new sequence if it never ran, and keeps its place', () => {
+  it('in a pipeline is sent again with a new sequence if it never ran, and keeps its place', () => {
     const s = scene(2);
     for (const token of [2, 3]) s.w.node(1).submit(s.sink, token, setCommand('k', String(token)), 5000);
     s.w.run(10);
@@ -210,7 +210,7 @@ describe('E69 E117 a forwarded write', () => {
     expect(s.sink.lines).toEqual(['1: ok', '2: ok', '3: ok', '4: ok']);
   });
 
-  it('E203 that never ran is rejected if a later write on its connection has run', () => {
+  it('that never ran is rejected if a later write on its connection has run', () => {
     const s = scene(2);
     s.w.node(1).submit(s.sink, 2, WRITE, 5000);
     s.w.run(10);
@@ -265,7 +265,7 @@ describe('E69 E117 a forwarded write', () => {
   });
 });
 
-describe('E117 a forwarded write', () => {
+describe('a forwarded write', () => {
   it('that was never sent because there was no link is sent once a leader is reachable', () => {
     const w = new GatewayWorld(3);
     let count = 0;
@@ -286,7 +286,7 @@ describe('E117 a forwarded write', () => {
   });
 });
 
-test('E70 circular leader hints end in one definite error, and no node runs the write', () => {
+test('circular leader hints end in one definite error, and no node runs the write', () => {
   const w = new GatewayWorld(3);
   let count = 0;
   for (const [at, node] of w.nodes.entries()) {

@@ -89,13 +89,13 @@ test('each failure halves the next batches, except on a hot key', () => {
   expect(take()).toEqual(['ef', 'gh', 'ijkl']);
 });
 
-test('E357 members that stop waiting for one key share batches, even if their groups alternate', () => {
+test('members that stop waiting for one key share batches, even if their groups alternate', () => {
   const { add, take } = createBatcher();
   for (const name of 'abcdef') add(name, [1], { group: 'ace'.includes(name) ? 'write' : 'script' });
   expect(take(500)).toEqual(['ace', 'bdf']);
 });
 
-test("E358 a series of long requests doesn't make members on other keys wait longer", () => {
+test("a series of long requests doesn't make members on other keys wait longer", () => {
   const { add, take, succeed } = createBatcher();
   add('a', [1], { load: 100 });
   take();

@@ -105,7 +105,7 @@ test('the leader’s node learns what a connection has pending: reads in the log
   ]);
 });
 
-test('E71 out-of-order replies reach the right commands', () => {
+test('out-of-order replies reach the right commands', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   const sinks = Array.from({ length: 100 }, () => new RecordingSink());
@@ -124,7 +124,7 @@ test('E71 out-of-order replies reach the right commands', () => {
   for (const [i, sink] of sinks.entries()) expect(sink.lines).toEqual([`${i}: "set k${i}=${i}"`]);
 });
 
-test('E71 a command rejected in the middle of a pipeline is retried, and the others keep their replies', () => {
+test('a command rejected in the middle of a pipeline is retried, and the others keep their replies', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   const sinks = [new RecordingSink(), new RecordingSink(), new RecordingSink()];
@@ -141,7 +141,7 @@ test('E71 a command rejected in the middle of a pipeline is retried, and the oth
   expect(sinks.map((sink) => sink.lines)).toEqual([['0: ok'], ['1: ok'], ['2: ok']]);
 });
 
-test('E70 a forwarded command for a shard that is led elsewhere is rejected with a hint, never forwarded again', () => {
+test('a forwarded command for a shard that is led elsewhere is rejected with a hint, never forwarded again', () => {
   const w = new GatewayWorld(3);
   w.lead(1, 3, 1);
   requestTo(w, 2, 1, 1, 1000, set('a', 1));
@@ -153,7 +153,7 @@ test('E70 a forwarded command for a shard that is led elsewhere is rejected with
   expect(w.node(3).replica(1).handed).toEqual([]);
 });
 
-test('E70 if two nodes each think the other is the leader, the command fails by its deadline and never runs', () => {
+test('if two nodes each think the other is the leader, the command fails by its deadline and never runs', () => {
   const w = new GatewayWorld(2);
   for (const [id, other] of [
     [1, 2],
@@ -174,7 +174,7 @@ test('E70 if two nodes each think the other is the leader, the command fails by 
   expect(w.peers.frames.length).toBeLessThan(100);
 });
 
-test('E70 a request that has too many hops, has expired or isn’t a command is rejected', () => {
+test('a request that has too many hops, has expired or isn’t a command is rejected', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   requestTo(w, 2, 1, 4, 1000, set('a', 1));
@@ -213,7 +213,7 @@ test('H7 a leader that knows about a restore rejects commands from a node that d
   expect(sink.lines).toEqual(['1: RESTORING', '2: RESTORING']);
 });
 
-test('E101 pending commands from peers are limited in bytes, and rejected with OVERLOADED above the limit', () => {
+test('pending commands from peers are limited in bytes, and rejected with OVERLOADED above the limit', () => {
   const w = new GatewayWorld(2, { inflightBytesMax: 1 << 30 });
   w.lead(1, 2, 1);
   const sink = new RecordingSink();
@@ -348,7 +348,7 @@ test('reads whose frame finds no link are sent again once, even if the link is r
   expect([handed, sink.lines.length]).toEqual([count, count]);
 });
 
-test('E107 commands that fill more than one frame keep their order when the link comes up in between', () => {
+test('commands that fill more than one frame keep their order when the link comes up in between', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   w.peers.cut(1, 2);
@@ -400,7 +400,7 @@ test('pending forwarded commands are counted, and eventually forgotten', () => {
   expect(pending()).toBe(1);
 });
 
-test('E71 replies that were pending on a broken link are never sent over the next link', () => {
+test('replies that were pending on a broken link are never sent over the next link', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 2, 1);
   const sink = new RecordingSink();
@@ -436,7 +436,7 @@ test('large commands of one turn are forwarded in separate frames', () => {
   expect(w.node(2).replica(1).handed).toHaveLength(2);
 });
 
-test.each([1, 2])('E114 a large write that is rejected reaches leader %i intact and in order', (leader) => {
+test.each([1, 2])('a large write that is rejected reaches leader %i intact and in order', (leader) => {
   const w = new GatewayWorld(3, { inflightBytesMax: 1 << 30 });
   w.lead(1, 3, 1);
   const [sink, other] = [new RecordingSink(), new RecordingSink()];

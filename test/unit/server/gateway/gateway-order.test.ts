@@ -14,7 +14,7 @@ function cluster(): { w: GatewayWorld; sink: RecordingSink } {
   return { w, sink: new RecordingSink() };
 }
 
-test('E107 rejected commands go to the new leader in their original order, before later commands', () => {
+test('rejected commands go to the new leader in their original order, before later commands', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -41,7 +41,7 @@ test('E107 rejected commands go to the new leader in their original order, befor
   expect(sink.lines).toEqual(['1: ok', '2: ok', '3: ok', '4: ok', '5: ok']);
 });
 
-test('E20 commands that the old leader rejected go to the new one right after its last reply, without waiting for the timer', () => {
+test('commands that the old leader rejected go to the new one right after its last reply, without waiting for the timer', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -57,7 +57,7 @@ test('E20 commands that the old leader rejected go to the new one right after it
   expect(w.node(3).replica(1).texts()).toEqual(['set a=1', 'set a=2']);
 });
 
-test('E107 a change of leader alone holds new commands back until the old leader has answered', () => {
+test('a change of leader alone holds new commands back until the old leader has answered', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -71,7 +71,7 @@ test('E107 a change of leader alone holds new commands back until the old leader
   expect(w.node(3).replica(1).texts()).toEqual(['set a=2']);
 });
 
-test('E107 a rejected command is not retried if a later command has overtaken it', () => {
+test('a rejected command is not retried if a later command has overtaken it', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -89,7 +89,7 @@ test('E107 a rejected command is not retried if a later command has overtaken it
   expect(leader.texts()).toEqual([]);
 });
 
-test('E107 a rejected command is not retried even if the later command’s reply arrives after the rejection', () => {
+test('a rejected command is not retried even if the later command’s reply arrives after the rejection', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -105,7 +105,7 @@ test('E107 a rejected command is not retried even if the later command’s reply
   expect(sink.lines.sort()).toEqual(['1: UNAVAILABLE', '2: ok']);
 });
 
-test('E107 a rejected command is not run after a later one whose outcome is unknown', () => {
+test('a rejected command is not run after a later one whose outcome is unknown', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -131,7 +131,7 @@ test.each([
       w.node(2).replica(1).fail('OUTCOME_UNKNOWN');
     },
   ],
-])('E107 a read is not retried after a later write has run: %s', (_, lose) => {
+])('a read is not retried after a later write has run: %s', (_, lose) => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, getCommand('a'));
@@ -148,7 +148,7 @@ test.each([
   expect(sink.lines).toEqual(['2: ok', '1: UNAVAILABLE']);
 });
 
-test('E107 a silent old leader is abandoned after a second, and its late replies are dropped', () => {
+test('a silent old leader is abandoned after a second, and its late replies are dropped', () => {
   const { w, sink } = cluster();
   const node = w.node(1);
   node.submit(sink, 1, set(1));
@@ -170,7 +170,7 @@ test('E107 a silent old leader is abandoned after a second, and its late replies
   expect(sink.lines).toEqual(['1: ok', '2: ok']);
 });
 
-test('E107 commands that the local replica rejects follow the leadership to another node', () => {
+test('commands that the local replica rejects follow the leadership to another node', () => {
   const w = new GatewayWorld(2);
   w.lead(1, 1, 1);
   const node = w.node(1);
@@ -234,7 +234,7 @@ test('a held command whose deadline has passed is not sent with the others', () 
   expect(sink.lines).toEqual(['1: SHARD_LEADER_UNKNOWN']);
 });
 
-test('E99 a command whose deadline has passed is not sent, even if a leader is found at that moment', () => {
+test('a command whose deadline has passed is not sent, even if a leader is found at that moment', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   const sink = new RecordingSink();

@@ -96,7 +96,7 @@ test('without a map, a command is rejected asynchronously with NOT_INITIALIZED',
   expect(sink.lines).toEqual(['1: NOT_INITIALIZED']);
 });
 
-test('E63 with the disk nearly full, writes are rejected and reads continue', () => {
+test('with the disk nearly full, writes are rejected and reads continue', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);
@@ -134,7 +134,7 @@ test('with the disk nearly full a slot migration can end, and a merged shard can
   expect(node.replica(1).texts()).toEqual([`op ${Op.setOwnership}`]);
 });
 
-test('E34 without a leader, a command is held, and definitely rejected at its deadline', () => {
+test('without a leader, a command is held, and definitely rejected at its deadline', () => {
   const w = new GatewayWorld(2);
   const node = w.node(1);
   const sink = new RecordingSink();
@@ -149,7 +149,7 @@ test('E34 without a leader, a command is held, and definitely rejected at its de
   expect(node.replica(1).texts()).toEqual([]);
 });
 
-test('E99 a pending write that was sent has an unknown outcome, while a read just times out', () => {
+test('a pending write that was sent has an unknown outcome, while a read just times out', () => {
   const w = new GatewayWorld(1);
   const node = w.node(1);
   w.lead(1, 1, 1);

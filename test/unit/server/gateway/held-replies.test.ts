@@ -31,7 +31,7 @@ function asked<S extends RecordingSink>(
   return { w, sink };
 }
 
-test('E71 answers that find the link full reach their commands once it has drained', () => {
+test('answers that find the link full reach their commands once it has drained', () => {
   const { w, sink } = asked(6, new RecordingSink());
   w.peers.fill(1);
   // Use several turns, so that more than one frame is held.
@@ -66,7 +66,7 @@ test.each([
   { kind: 'reads', heldMin: 60, heldMax: 65 },
   { kind: 'writes', heldMin: 100, heldMax: 100 },
 ])(
-  'E101 a peer that reads no replies to its $kind has its new commands rejected',
+  'a peer that reads no replies to its $kind has its new commands rejected',
   ({ kind, heldMin, heldMax }) => {
     const { w, sink } = asked(200, new CountingSink(), kind === 'reads');
     const { handed } = w.node(2).replica(1);
@@ -95,7 +95,7 @@ test.each([
   },
 );
 
-test('E366 a node holds 1 GiB of long results for reads, and they leave room for those of writes', () => {
+test('a node holds 1 GiB of long results for reads, and they leave room for those of writes', () => {
   const { w, sink } = asked(12, new RecordingSink(), true);
   for (let i = 12; i < 16; i++) w.node(1).submit(sink, i, setCommand('other', 'v'), 30_000);
   w.run(10);

@@ -48,7 +48,7 @@ test.each<[string, (joiner: Joiner) => Pausable<unknown>, unknown]>([
   expect(turns).toBeGreaterThanOrEqual((8 * COUNT) / (4 * SLICE_BYTES));
 });
 
-test("E365 if one shard streams its part of an MGET and another fails, the error is the command's result", () => {
+test("if one shard streams its part of an MGET and another fails, the error is the command's result", () => {
   const handle = resultOf((w) => putStreamHandle(w, { node: 1, id: 1, wholeBytes: 0 }));
   const error = Uint8Array.of(Tag.error, KvError.tooLarge);
   const discarded: Uint8Array[] = [];

@@ -53,7 +53,7 @@ test.each([
   expect(sink.lines.filter((line) => line.startsWith('1:'))).toHaveLength(resentCount === 0 ? 1 : 0);
 });
 
-test('E424 no other client uses the queue ID of one that waits', () => {
+test('no other client uses the queue ID of one that waits', () => {
   const { w, node, leader, sinks } = setUp(1);
   const [idle, waiter] = sinks;
   const idOfWrite = (sink: RecordingSink): number => {
@@ -73,7 +73,7 @@ test('E424 no other client uses the queue ID of one that waits', () => {
   expect([ids.has(waiter.queue.id), waiter.lines]).toEqual([false, []]);
 });
 
-test('E433 only the clients with commands at an earlier leader wait for it, until it is abandoned', () => {
+test('only the clients with commands at an earlier leader wait for it, until it is abandoned', () => {
   const { w, node, sinks } = setUp(2);
   const [waiter, other] = sinks;
   const next = w.node(3).replica(1);

@@ -242,7 +242,7 @@ test('a shard that does not report its routing epoch holds back only the command
   expect(c.results).toEqual([1n, 1n, 2n, 'OK', 11n, 21n]);
 });
 
-test('E256 requests become cross-shard transactions if their client allows it, and a script gets its text for the new shard', () => {
+test('requests become cross-shard transactions if their client allows it, and a script gets its text for the new shard', () => {
   const w = new World();
   const [free, strict, generic] = [new Connection(true), new Connection(), new Connection()];
   const both = [

@@ -7,7 +7,7 @@ import { Forest, Tree } from '../../../../src/shard/store/table/tree.js';
 import type { Timers } from '../../../../src/foundation/ports/index.js';
 import { liveBlocks } from '../../shard/kv/types/types-driver.js';
 
-test('E331 an old version is measured over several turns, and stays in memory until the end', () => {
+test('an old version is measured over several turns, and stays in memory until the end', () => {
   const turns: (() => void)[] = [];
   const ignore = (): void => undefined;
   const sources = new ResultSources({

@@ -9,7 +9,7 @@ import type { Timers } from '../../../../src/foundation/ports/index.js';
 
 const never = (): void => undefined;
 
-test('E315 a lost slice is requested again while another stream from the same node advances', () => {
+test('a lost slice is requested again while another stream from the same node advances', () => {
   let nowMs = 0;
   const now = (): number => nowMs;
   const frames: { from: number; frame: Uint8Array }[] = [];

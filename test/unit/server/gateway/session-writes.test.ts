@@ -86,7 +86,7 @@ test.each([
   ['sessions', KvError.sessionsFull],
   ['unacknowledged_pops', KvError.popsFull],
 ])(
-  'E206 a pop that finds no capacity (%s) is never sent without a session, and counts as one hit',
+  'a pop that finds no capacity (%s) is never sent without a session, and counts as one hit',
   (limit, error) => {
     const { w, node, leader, sink } = setUp(2);
     node.submit(sink, 1, POP, 1000);
@@ -188,7 +188,7 @@ test.each([
   expect([limitHitsOf(w, 1), limitHitsOf(w, 2)]).toEqual([[[limit, 1]], []]);
 });
 
-test('E206 a pop waits while the session has too many pending writes', () => {
+test('a pop waits while the session has too many pending writes', () => {
   const { w, node, leader, sink } = setUp(1);
   for (let token = 0; token <= NODE_SESSION_WINDOW; token++) node.submit(sink, token, POP);
   w.run(100);
@@ -198,7 +198,7 @@ test('E206 a pop waits while the session has too many pending writes', () => {
   expect(leader.texts()).toEqual(['lpop b']);
 });
 
-test('E434 a write that waits keeps no other client’s pops out of the node’s session', () => {
+test('a write that waits keeps no other client’s pops out of the node’s session', () => {
   const { w, node, leader, sink } = setUp(1);
   node.submit(new RecordingSink(), 0, POP);
   leader.handed.shift();
@@ -210,14 +210,14 @@ test('E434 a write that waits keeps no other client’s pops out of the node’s
   expect(sink.lines).toHaveLength(NODE_SESSION_WINDOW + 1);
 });
 
-test('E434 a pop that waits for room in the session holds up no other client', () => {
+test('a pop that waits for room in the session holds up no other client', () => {
   const { node, leader, sink } = setUp(1);
   for (let token = 0; token <= NODE_SESSION_WINDOW; token++) node.submit(sink, token, POP);
   node.submit(new RecordingSink(), 0, setCommand('k', 'v'));
   expect(leader.texts().at(-1)).toBe('set k=v');
 });
 
-test('E204 elements taken by an abandoned pop are requeued, with retries until the shard has applied that', () => {
+test('elements taken by an abandoned pop are requeued, with retries until the shard has applied that', () => {
   const { w, node, leader, sink } = setUp(2);
   node.submit(sink, 1, POP);
   w.run(10);
@@ -232,7 +232,7 @@ test('E204 elements taken by an abandoned pop are requeued, with retries until t
   expect([sink.lines, leader.texts(), node.dispatcher.hasUnacknowledgedPops]).toEqual([[], [], false]);
 });
 
-test.each([1, 2])('E204 elements are requeued while the disk of node %i is nearly full', (fullNode) => {
+test.each([1, 2])('elements are requeued while the disk of node %i is nearly full', (fullNode) => {
   const { w, node, leader, sink } = setUp(2);
   node.submit(sink, 1, POP);
   w.run(10);

@@ -247,7 +247,7 @@ class RandomRun {
   }
 }
 
-test('E107 whatever leaders do, the commands of a connection run in the order sent', () => {
+test('whatever leaders do, the commands of a connection run in the order sent', () => {
   let ran = 0;
   for (let seed = 1; seed <= 300; seed++) {
     const run = new RandomRun(new Prng(seed));

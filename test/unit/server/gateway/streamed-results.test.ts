@@ -80,7 +80,7 @@ function node(options: Partial<KvOptions> = {}, clientBytesMax = Infinity) {
 const transaction = (...commands: Uint8Array[]): Uint8Array => cmd.transaction(commands, [], true);
 const LRANGE = call('lrange', 'list', 0, -1);
 
-test('E367 a long string travels in slices, and is put together for a reader of whole elements', () => {
+test('a long string travels in slices, and is put together for a reader of whole elements', () => {
   const { shard, sources, out, start, show } = node();
   const long = members.join('');
   shard.run(cmd.set('long', long));
@@ -95,7 +95,7 @@ test('E367 a long string travels in slices, and is put together for a reader of 
   expect(show()).toEqual([`$${long}`, `$${long}`, members.map((each) => `$${each}`), `$${long}`]);
 });
 
-test('E367 a string that is too long to be put together becomes an error, at any position', () => {
+test('a string that is too long to be put together becomes an error, at any position', () => {
   const { sources, out, fetch } = node();
   const [farPosition, length] = [2 ** 33, SLICED_RESULT_BYTES_MAX + 1];
   const read = (position: number, _bytesEnough: number, w: ByteWriter): number => {
@@ -110,7 +110,7 @@ test('E367 a string that is too long to be put together becomes an error, at any
   expect([...fetch()]).toEqual([Tag.array, 0, 0, 0, 2, Tag.error, KvError.tooLarge, Tag.ok]);
 });
 
-test('E365 a read that has to wait for the time, or is canceled, keeps no version', () => {
+test('a read that has to wait for the time, or is canceled, keeps no version', () => {
   const { shard, sources, start } = node({ sliceSteps: 2000 });
   shard.run(cmd.set('due', 'value', { px: 100 }));
   const blocks = liveBlocks();
@@ -125,7 +125,7 @@ test('E365 a read that has to wait for the time, or is canceled, keeps no versio
   expect(liveBlocks()).toBeLessThan(blocks);
 });
 
-test('E366 a streamed result whose written part has no room fails with a retryable error', () => {
+test('a streamed result whose written part has no room fails with a retryable error', () => {
   const { shard, memory, sources, start, show } = node({}, 100_000);
   shard.run(cmd.set('long', members.join('')));
   memory.account({ readProgress: 0, graceMs: Infinity, evict: never }).set(45_000);
@@ -134,7 +134,7 @@ test('E366 a streamed result whose written part has no room fails with a retryab
   expect([show(), sources.count]).toEqual(['!OVERLOADED 0', 0]);
 });
 
-test('E366 a stream that nobody reads keeps its written part for ten seconds, and then makes room for a retry', () => {
+test('a stream that nobody reads keeps its written part for ten seconds, and then makes room for a retry', () => {
   const { shard, sources, checks, start, show } = node({}, 50_000);
   const long = members.join('');
   shard.run(cmd.set('long', long));
@@ -168,7 +168,7 @@ test('a transaction that may be streamed can share a batch', () => {
   expect(batchKindOf(request, { pieces: [{ slot: 0, request }], join: () => request })).toBe('read');
 });
 
-test('E369 a transaction that exceeds the limit in a batch fails the batch, so that it is repeated alone', () => {
+test('a transaction that exceeds the limit in a batch fails the batch, so that it is repeated alone', () => {
   const { shard } = node({ limits: { replyBytesMax: 1000 } });
   shard.run(cmd.set('long', members.join('')));
   for (const command of [LRANGE, cmd.get('long')]) {
@@ -182,7 +182,7 @@ test('E369 a transaction that exceeds the limit in a batch fails the batch, so t
   }
 });
 
-test('E368 a streamed MGET of cold keys earns the steps that it needs', () => {
+test('a streamed MGET of cold keys earns the steps that it needs', () => {
   const limits = { requestStepsMax: 50_000, replyBytesMax: 1000, slicedReplyBytesMax: 1000 };
   const { shard, start, show } = node({ limits, cold: { store: new CountingStore() } });
   shard.setRules({ 'k:': { bytesMax: 1000, diskBytesMax: 1_000_000 } });

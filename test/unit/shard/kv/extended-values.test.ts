@@ -8,7 +8,7 @@ import { call, chunksOf, cmd, KvDriver, loadedFrom, restOf } from './kv-driver.j
 const MIB = 1024 * 1024;
 const LIMITS = { valueBytesMax: 64 * MIB };
 
-test('E152 appending a byte to a large value does not read the whole value', () => {
+test('appending a byte to a large value does not read the whole value', () => {
   const d = new KvDriver(LIMITS);
   const value = 'v'.repeat(32 * MIB);
   d.run(cmd.set('k', value));
@@ -19,7 +19,7 @@ test('E152 appending a byte to a large value does not read the whole value', () 
   expect(loadedFrom(chunksOf(d.kv), LIMITS).stateHash()).toBe(d.kv.stateHash());
 });
 
-test('E152 the state with extended values is the same on a replica that computes its hash after each entry, and on one that loads it', () => {
+test('the state with extended values is the same on a replica that computes its hash after each entry, and on one that loads it', () => {
   const prng = new Prng(193);
   const [lazy, eager] = [new KvDriver(LIMITS), new KvDriver(LIMITS)];
   const views: { readonly rest: () => string; readonly then: string }[] = [];
@@ -51,7 +51,7 @@ test('E152 the state with extended values is the same on a replica that computes
   for (const { rest, then } of views) expect(rest()).toBe(then);
 });
 
-test('E152 setting bits of a large value costs no pass over it either, except for one after each snapshot', () => {
+test('setting bits of a large value costs no pass over it either, except for one after each snapshot', () => {
   const d = new KvDriver(LIMITS);
   d.run(cmd.set('k', new Uint8Array(32 * MIB)));
   const snapshot = d.kv.snapshot();
@@ -64,7 +64,7 @@ test('E152 setting bits of a large value costs no pass over it either, except fo
   expect(loadedFrom(chunksOf(d.kv), LIMITS).stateHash()).toBe(d.kv.stateHash());
 });
 
-test('E152 the hash after a mark is stored, even while digests are deferred', () => {
+test('the hash after a mark is stored, even while digests are deferred', () => {
   const d = new KvDriver(LIMITS);
   d.run(cmd.set('k', 'v'.repeat(100_000)));
   d.run(cmd.append('k', 'x'));

@@ -461,11 +461,11 @@ function requestsOf(entry: string): Uint8Array[] {
 }
 
 describe.each(Object.keys(LOGS) as (keyof typeof LOGS)[])('%s', (name) => {
-  test('E93 this build writes the pinned entries, and they give the pinned results and state', () => {
+  test('this build writes the pinned entries, and they give the pinned results and state', () => {
     expect(sampleOf(LOGS[name]())).toEqual(golden[name]);
   });
 
-  test('E93 the pinned snapshot gives the same state', () => {
+  test('the pinned snapshot gives the same state', () => {
     expect(
       loadedFrom(
         golden[name].snapshot.map((text) => Uint8Array.fromHex(text)),

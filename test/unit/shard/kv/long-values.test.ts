@@ -106,7 +106,7 @@ test.each<[string, Uint8Array[], Shown]>([
     [failing("redis.call('APPEND', 'k', 'x') redis.call('RENAME', 'k', 'c')"), GET],
     `$${TEXT}`,
   ],
-])('E326 %s', (_name, commands, expected) => {
+])('%s', (_name, commands, expected) => {
   const [pausing, other] = [withValue({ sliceSteps: 20_000 }), withValue()];
   const snapshot = pausing.kv.snapshot();
   const { result, steps, stepBytesMax } = applyInSteps(pausing, ...commands);
@@ -119,7 +119,7 @@ test.each<[string, Uint8Array[], Shown]>([
   expect(isCorrupt(pausing.kv)).toBe(false);
 });
 
-test('E326 a part of a cross-shard transaction is stored and applied in pieces', () => {
+test('a part of a cross-shard transaction is stored and applied in pieces', () => {
   const d = withValue({ sliceSteps: 20_000 });
   expect(applyInSteps(d, step.prepare(1, [cmd.set('c', OTHER)])).stepBytesMax).toBeLessThan(MIB);
   expect(loadedFrom(restOf(d.kv.snapshot(), MIB), OPTIONS).stateHash()).toBe(d.kv.stateHash());
@@ -128,7 +128,7 @@ test('E326 a part of a cross-shard transaction is stored and applied in pieces',
   expect(isCorrupt(d.kv)).toBe(false);
 });
 
-test('E326 DUMP and RESTORE', () => {
+test('DUMP and RESTORE', () => {
   const d = withValue({ sliceSteps: 20_000 });
   const dump = applyInSteps(d, call('dump', 'k'));
   const payload = Buffer.from((dump.result as string).slice(1), 'latin1');
@@ -137,7 +137,7 @@ test('E326 DUMP and RESTORE', () => {
   expect(Math.max(dump.stepBytesMax, restore.stepBytesMax)).toBeLessThan(MIB);
 });
 
-test('E326 edits that alternate between large values hash each at most once, even if they are undone', () => {
+test('edits that alternate between large values hash each at most once, even if they are undone', () => {
   const d = withValue({ sliceSteps: 20_000 });
   applyInSteps(d, cmd.setRange('c', 15 * MIB, 'x'));
   const edits = Array.from({ length: 20 }, (_, i) => cmd.setRange(i % 2 === 0 ? 'k' : 'c', i, 'x'));
@@ -149,7 +149,7 @@ test('E326 edits that alternate between large values hash each at most once, eve
 });
 
 test.each(["'SETRANGE', 'k', 9, part", "'COPY', 'k', 'c'"])(
-  'E327 a script is rolled back wherever its budget ends in %s',
+  'a script is rolled back wherever its budget ends in %s',
   (command) => {
     const script = evalCommand(
       `local part = string.rep('x', 2 ^ 20 + 1) redis.call(${command}) error('stop')`,
@@ -165,7 +165,7 @@ test.each(["'SETRANGE', 'k', 9, part", "'COPY', 'k', 'c'"])(
   },
 );
 
-test("E327 an edit that is stopped before its first piece doesn't count toward its prefix", () => {
+test("an edit that is stopped before its first piece doesn't count toward its prefix", () => {
   const d = new KvDriver({ ...OPTIONS, limits: { requestStepsMax: 5000, stepsPerElement: 0 } });
   applyInSteps(d, setRules(1, { k: { bytesMax: 64 * MIB } }), cmd.set('k', VALUE));
   for (let padding = 0; padding < 200; padding += 10) {
@@ -178,7 +178,7 @@ test("E327 an edit that is stopped before its first piece doesn't count toward i
   expect(d.read(call('strlen', 'k'))).toBe(BigInt(LENGTH));
 });
 
-test('E328 a long result is never copied at once', () => {
+test('a long result is never copied at once', () => {
   const d = withValue({ sliceSteps: 20_000 });
   const member = TEXT.slice(0, 60_000);
   applyInSteps(d, call('sadd', 'set', member));
@@ -187,7 +187,7 @@ test('E328 a long result is never copied at once', () => {
   expect(stepBytesMax).toBeLessThan(5 * MIB);
 });
 
-test('E328 a large element does not make a long result move at once', () => {
+test('a large element does not make a long result move at once', () => {
   const d = withValue({ sliceSteps: 20_000 });
   const elements = [4, 4, 4, 6].map((count) => TEXT.repeat(count));
   applyInSteps(d, call('rpush', 'list', ...elements));
@@ -196,7 +196,7 @@ test('E328 a large element does not make a long result move at once', () => {
   expect(stepBytesMax).toBeLessThan(12 * MIB);
 });
 
-test('E329 a snapshot has a long string in small chunks, as it was at the start', () => {
+test('a snapshot has a long string in small chunks, as it was at the start', () => {
   const d = withValue();
   const hash = d.kv.stateHash();
   const snapshot = d.kv.snapshot();

@@ -318,7 +318,7 @@ test.each([1, 6, 2, 5, 3, 4].slice(0, 2 * seedsToPlay(3)))(
   },
 );
 
-test('E221 the state has the same hash after a replay and after a snapshot, in every phase', () => {
+test('the state has the same hash after a replay and after a snapshot, in every phase', () => {
   const pair = new Pair();
   fill(pair.source, 'key', 6000);
   pair.source.run(call('rpush', '{a}', ...numbers(0, 5000)));
@@ -330,7 +330,7 @@ test('E221 the state has the same hash after a replay and after a snapshot, in e
   expect(new KvDriver(LOWER).kv.stateHash()).not.toBe(new KvDriver(UPPER).kv.stateHash());
 });
 
-test('E220 no shard serves a key between the seal and the commit, and an abort returns it to the source', () => {
+test('no shard serves a key between the seal and the commit, and an abort returns it to the source', () => {
   const pair = new Pair();
   const { source, target } = pair;
   const get = (): Shown[] => pair.both.map((d) => d.read(cmd.get('{a}')));
@@ -355,7 +355,7 @@ test('E220 no shard serves a key between the seal and the commit, and an abort r
   expect(get()).toEqual([STALE, '$1']);
 });
 
-test('E223 a key keeps its version, and later versions are higher than any in its former shard', () => {
+test('a key keeps its version, and later versions are higher than any in its former shard', () => {
   const pair = new Pair(true);
   const { source, target } = pair;
   fill(source, '{a}', 100);
@@ -369,7 +369,7 @@ test('E223 a key keeps its version, and later versions are higher than any in it
   expect(target.kv.timestampMs()).toBe(source.nowMs);
 });
 
-test('E224 orphaned keys are not counted, listed, reaped or evicted, and have no events', () => {
+test('orphaned keys are not counted, listed, reaped or evicted, and have no events', () => {
   const pair = new Pair(true);
   const { source, target } = pair;
   source.run(cmd.set('{a}', '1', { px: 5 }));
@@ -390,7 +390,7 @@ test.each([
   ['source', cmd.swapDatabases(1, 0)],
   ['target', cmd.flushAll()],
   ['target', cmd.swapDatabases(0, 1)],
-] as const)('E225 a flush or swap of copied keys in the %s ends the attempt', (side, command) => {
+] as const)('a flush or swap of copied keys in the %s ends the attempt', (side, command) => {
   const pair = new Pair(true);
   fill(pair.source, '{a}', 10);
   pair.begin().catchUp();
@@ -402,7 +402,7 @@ test.each([
   expect(pair.begin().finish().target.kv.itemCount).toBe(left);
 });
 
-test('E228 a large collection that keeps changing is sent once, and then only its changes', () => {
+test('a large collection that keeps changing is sent once, and then only its changes', () => {
   const pair = new Pair();
   const { source, target } = pair;
   for (let at = 0; at < 60_000; at += 5000) {
@@ -660,7 +660,7 @@ function fillPrefix(d: KvDriver, countMax = 4000): number {
 test.each([
   ['split', false],
   ['merge', true],
-])('E456 a prefix stays within its limit at each step of a %s, whatever is written', (_, isMerge) => {
+])('a prefix stays within its limit at each step of a %s, whatever is written', (_, isMerge) => {
   const pair = new Pair(isMerge);
   for (const d of pair.both) d.run(setRule(1, { prefix: toBytes('t'), bytesMax: 300_000 }));
   const fillBoth = (): number => fillPrefix(pair.source) + fillPrefix(pair.target);
@@ -684,7 +684,7 @@ test.each([
   expect(pair.both.map((d) => d.kv.rules.list[0]?.usage.orphanedBytes)).toEqual([0, 0]);
 });
 
-test.each(['{a}', '{b}'])('E456 a split adds no room for a prefix whose keys all have the tag %s', (tag) => {
+test.each(['{a}', '{b}'])('a split adds no room for a prefix whose keys all have the tag %s', (tag) => {
   const pair = new Pair();
   for (const d of pair.both) d.run(setRule(1, { prefix: toBytes('t'), bytesMax: 300_000 }));
   pair.source.apply(...numbers(1000, 2800).map((name) => cmd.set(`t${tag}${name}`, 'v'.repeat(68))));
@@ -705,7 +705,7 @@ test.each(['{a}', '{b}'])('E456 a split adds no room for a prefix whose keys all
 test.each([
   ['split', false],
   ['merge', true],
-])('E456 orphaned keys cause no rejections or evictions under a limit during a %s', (_, isMerge) => {
+])('orphaned keys cause no rejections or evictions under a limit during a %s', (_, isMerge) => {
   const pair = new Pair(isMerge);
   for (const d of pair.both) d.run(setRule(1, { prefix: toBytes('t'), bytesMax: 300_000 }));
   for (const d of pair.both) fillPrefix(d, 2400);
@@ -802,7 +802,7 @@ test('no corrupt batch makes the target throw', () => {
   }
 });
 
-test('E251 the target continues after the time that scripts got in the source', () => {
+test('the target continues after the time that scripts got in the source', () => {
   const pair = new Pair(false, { scripts: scriptRunner });
   const time = evalCommand("local t = redis.call('TIME') return t[1] * 1e6 + t[2]", ['{a}']);
   const before = pair.source.apply(...Array.from({ length: 1500 }, () => time)).at(-1);
@@ -842,7 +842,7 @@ test('the commands, a batch and the snapshot chunk have the bytes of the golden 
   );
 });
 
-test('E348 a hash at the thresholds of Redis keeps its order in its new shard', () => {
+test('a hash at the thresholds of Redis keeps its order in its new shard', () => {
   const pair = new Pair();
   const words = numbers(0, 2 * 512).map((word) => word.padEnd(64, '.'));
   pair.source.run(call('hset', '{a}h', ...words));

@@ -15,7 +15,7 @@ function keysWhere(isOwn: boolean): string[] {
 const [own = '', ownToo = ''] = keysWhere(true);
 const [strange = ''] = keysWhere(false);
 
-test("E83 a shard rejects a write to another shard's key at apply time, and nothing changes", () => {
+test("a shard rejects a write to another shard's key at apply time, and nothing changes", () => {
   const d = new KvDriver({ firstSlot: 0, lastSlot: LAST_SLOT });
   d.run(cmd.set(own, 'kept'));
   const before = d.kv.lastVersion;
@@ -35,7 +35,7 @@ test("E83 a shard rejects a write to another shard's key at apply time, and noth
   expect(d.run(cmd.many('mget', [own, ownToo]))).toEqual(['$kept', null]);
 });
 
-test('E83 a shard also rejects a read of such a key, because its absence here means nothing', () => {
+test('a shard also rejects a read of such a key, because its absence here means nothing', () => {
   const d = new KvDriver({ firstSlot: 0, lastSlot: LAST_SLOT });
   expect(d.read(cmd.get(own))).toBe(null);
   for (const command of [cmd.get(strange), cmd.many('mget', [own, strange]), cmd.many('exists', [strange])])

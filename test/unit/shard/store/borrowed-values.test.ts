@@ -16,7 +16,7 @@ function finishApply({ kv }: KvDriver): number {
 /** The hash of a state machine that loaded the state from a snapshot, and so hashed each item in one pass. */
 const hashOfCopy = ({ kv }: KvDriver): string => loadedFrom(chunksOf(kv), LIMITS).stateHash();
 
-test.each([0, 1, 2, 3])('E114 a value of 8 MiB and %i bytes is applied in steps of 256 KiB', (extra) => {
+test.each([0, 1, 2, 3])('a value of 8 MiB and %i bytes is applied in steps of 256 KiB', (extra) => {
   const d = new KvDriver(LIMITS);
   const value = Buffer.alloc(8 * KIB * KIB + extra, 'abcdefg');
   const entry = encodeEntry(d.nowMs, [cmd.set('k', value)]);

@@ -182,7 +182,7 @@ describe.each(POLICIES)('policy %s', (policy) => {
     expect(shard.uses.memoryBytes).toBeLessThanOrEqual(shard.itemCount * 5);
   });
 
-  it('E435 keeps the keys that were read while the shard first filled up', () => {
+  it('keeps the keys that were read while the shard first filled up', () => {
     const shard = new Shard(policy, 5000);
     for (let key = 0; key < 6000; key++) {
       shard.set(key);
@@ -206,7 +206,7 @@ describe.each(POLICIES)('policy %s', (policy) => {
     expect(idle.evictor.marginalValue(30_000, 2 ** 30, 0)).toBe(Infinity);
   });
 
-  it('E436 a replica that is told of the reads of another keeps their keys', () => {
+  it('a replica that is told of the reads of another keeps their keys', () => {
     const [reader, leader] = [filled(policy, 1000), filled(policy, 1000)];
     for (let round = 0; round < 30; round++) {
       for (let key = 0; key < 300; key++) reader.ask(key);
@@ -226,7 +226,7 @@ describe.each(POLICIES)('policy %s', (policy) => {
     expect(shard.uses.takeReads()).toEqual([]);
   });
 
-  it('E437 a replica that copied the usages of another keeps the hot keys', () => {
+  it('a replica that copied the usages of another keeps the hot keys', () => {
     const [leader, restarted] = [filled(policy, 1000), new Shard(policy, 1000)];
     restarted.load(leader);
     for (let i = 0; i < 3000; i++) leader.ask(i % 300);

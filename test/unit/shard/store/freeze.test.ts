@@ -34,7 +34,7 @@ function take(frozen: FrozenItems, count: number, into: string[]): boolean {
   return true;
 }
 
-test('E116 a frozen view shows the items as they were, through overwrites, removals, growth and a flush', () => {
+test('a frozen view shows the items as they were, through overwrites, removals, growth and a flush', () => {
   const prng = new Prng(116);
   const state = new ShardState({ hashSeed: 7, firstSlot: 0, lastSlot: 16383 });
   const views: { readonly frozen: FrozenItems; readonly expected: string[]; readonly seen: string[] }[] = [];

@@ -84,7 +84,7 @@ describe('shard verify', () => {
     },
   );
 
-  it('E143 distinguishes an unresponsive replica from a diverged one, in its message and exit code', async () => {
+  it('distinguishes an unresponsive replica from a diverged one, in its message and exit code', async () => {
     const silent = await run(['shard', 'verify', '1'], ['equal', 'equal', 'unreachable']);
     expect(silent.code).toBe(5);
     expect(silent.out).toContain(

@@ -120,7 +120,7 @@ test('a node that is being drained transfers several leaderships at a time, each
   expect(terms()).toEqual(before.map((term) => term + 1));
 });
 
-test('E63 a node leads no group while it is low on disk, and gets its leaderships back afterward', () => {
+test('a node leads no group while it is low on disk, and gets its leaderships back afterward', () => {
   const hosts = new TestHosts(3);
   const groups = [1, 2, 3];
   for (const group of groups) hosts.addGroup(group);
@@ -141,7 +141,7 @@ test('E63 a node leads no group while it is low on disk, and gets its leadership
   hosts.world.until(() => leads(short) === groups.length, 'it leads again', 60_000);
 });
 
-test('E63 when all nodes are low on disk, leaderships stay where they are', () => {
+test('when all nodes are low on disk, leaderships stay where they are', () => {
   const { hosts, leader } = oneGroup();
   hosts.freeBytes = () => -1;
   let asked = 0;

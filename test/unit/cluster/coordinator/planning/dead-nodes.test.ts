@@ -49,7 +49,7 @@ test('reports of nodes that are gone don’t count', () => {
   expect(isGivenUp([1, 2], [3, 4, 5])).toBe(true);
 });
 
-test('E86 a node whose replicas were rebuilt twice within an hour counts as flapping until the hour is over', () => {
+test('a node whose replicas were rebuilt twice within an hour counts as flapping until the hour is over', () => {
   const repair = (node: number, endedMs: number) => ({ kind: 'repair', node, endedMs }) as const;
   const plans = [repair(3, HOUR_MS), repair(3, 1.5 * HOUR_MS), repair(4, HOUR_MS)];
   expect(flappingNodes(plans, 1.6 * HOUR_MS)).toEqual([3]);

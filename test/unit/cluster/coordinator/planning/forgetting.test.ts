@@ -28,7 +28,7 @@ function leftOf(before: MetaState, awayMs: Readonly<Record<number, number>>): nu
   return state.nodes.map(({ id }) => id);
 }
 
-test('E144 nodes replaced at their address are forgotten immediately, others after a day, and nodes with replicas never', () => {
+test('nodes replaced at their address are forgotten immediately, others after a day, and nodes with replicas never', () => {
   const state = withJoined(8, 8, 8, 9);
   const minutes = (count: number): Record<number, number> =>
     Object.fromEntries([2, 3, 4, 5, 6, 7].map((node) => [node, count * MINUTE_MS]));
@@ -39,7 +39,7 @@ test('E144 nodes replaced at their address are forgotten immediately, others aft
   expect(leftOf(state, minutes(24 * 60))).toEqual([1, 2, 3]);
 });
 
-test('E247 a node whose address was taken by another member is forgotten only after minutes', () => {
+test('a node whose address was taken by another member is forgotten only after minutes', () => {
   const { profile, ...moved } = { ...makeInstance(8), instanceId: 'joined-1' };
   const restart = encodeRegister({ ...moved, profile: { ...profile, bootNumber: 9 } });
   const { state } = applyMetaCommand(withJoined(8, 9), restart);

@@ -29,7 +29,7 @@ function ask(
   return `${granted.plan?.note ?? ''}\n${(granted.losses ?? []).join('\n')}`;
 }
 
-describe('E124 a shard', () => {
+describe('a shard', () => {
   it('continues from a replica that answers, and the losses are named', () => {
     const text = ask(A, { [A]: report() });
     expect(text).toMatch(/^recover shard \d+ from replica \d+ on node \d+\n/);

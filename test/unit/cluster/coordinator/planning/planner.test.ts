@@ -60,7 +60,7 @@ function wanted({ nodes, voters, copies = [], down = [], replaced = [], zones = 
     .join(' ');
 }
 
-it('E62 a suspect replica and its successor count as one, so that no healthy replica is removed', () => {
+it('a suspect replica and its successor count as one, so that no healthy replica is removed', () => {
   const state = makeState(5, 8);
   const inExchange = <T extends GroupMembers>(members: T, placement: number): T => {
     const successor = { ...must(members.replicas[placement], 'a replica'), replica: members.highestId + 1 };
@@ -112,7 +112,7 @@ describe('the meta group', () => {
     expect(wanted({ nodes: ['up', 'up'], voters: [1], copies: [2], down: [2] })).toBe('');
   });
 
-  it('E142 has enough voters to survive the loss of a zone, and one in each zone if there are three', () => {
+  it('has enough voters to survive the loss of a zone, and one in each zone if there are three', () => {
     const five = ['up', 'up', 'up', 'up', 'up'] as const;
     expect(wanted({ nodes: five, zones: 'aaabc', voters: [1, 2, 3] })).toMatch(/^\+4 \+5 -[123] -[123]$/);
     expect(wanted({ nodes: five, zones: 'aaabc', voters: [1, 2, 3, 4, 5] })).toMatch(/^-[123] -[123]$/);

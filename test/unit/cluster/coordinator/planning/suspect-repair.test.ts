@@ -31,7 +31,7 @@ const BEGUN: Configuration = {
   homes: [...BEFORE.homes, { replica: 4, node: 2 }],
 };
 
-test('E62 E103 adds a learner on the same node, then exchanges the two in one change', () => {
+test('adds a learner on the same node, then exchanges the two in one change', () => {
   expect(nextStep(BEFORE, 2)).toEqual({ expectedVersion: 1, addLearners: [{ replica: 4, node: 2 }] });
   expect(nextStep(BEGUN, 2)).toEqual({ expectedVersion: 2, promote: [4], remove: [2] });
 });
@@ -44,7 +44,7 @@ test('a successor that is suspect itself is replaced first', () => {
   });
 });
 
-test('E103 E119 a new leader sees in the configuration that an exchange was begun', () => {
+test('a new leader sees in the configuration that an exchange was begun', () => {
   expect(supersededOf(BEFORE)).toBe(0);
   expect(supersededOf(BEGUN)).toBe(2);
   // A learner on another node has nothing to do with the suspect replica.
@@ -67,7 +67,7 @@ test('a suspect learner is replaced in one change, or only removed when its succ
   expect(nextStep(during, 3)).toEqual({ expectedVersion: 2, addLearners: [], remove: [3] });
 });
 
-test('E111 a group quiesces while the successor’s node is down, although the exchange is not finished', () => {
+test('a group quiesces while the successor’s node is down, although the exchange is not finished', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1);
   hosts.start();

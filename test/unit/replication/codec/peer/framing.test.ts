@@ -97,7 +97,7 @@ describe('FrameParser', () => {
     expect(framedBytes(PIECE_BYTES_MAX)).toBe(PIECE_BYTES_MAX + PIECE_HEADER_BYTES);
   });
 
-  it('E100 rejects any flipped bit', () => {
+  it('rejects any flipped bit', () => {
     const bytes = piece(PieceKind.whole, small);
     for (let bit = 0; bit < bytes.length * 8; bit++) {
       const flipped = bytes.slice();
@@ -112,7 +112,7 @@ describe('FrameParser', () => {
     }
   });
 
-  it('E100 rejects an oversized length, before and after the handshake', () => {
+  it('rejects an oversized length, before and after the handshake', () => {
     const header = Uint8Array.of(0xff, 0xff, 0xff, 0xff, PieceKind.whole, 0, 0, 0, 0);
     expect(() => openParser().parser.push(header)).toThrow(/piece of 4294967295 bytes/);
     const shut = new FrameParser(crc32, { onPiece: () => undefined, onFrame: () => true });
@@ -124,13 +124,13 @@ describe('FrameParser', () => {
     );
   });
 
-  it('E100 rejects frames before the handshake, and a handshake after it', () => {
+  it('rejects frames before the handshake, and a handshake after it', () => {
     const shut = new FrameParser(crc32, { onPiece: () => undefined, onFrame: () => true });
     expect(() => shut.push(piece(PieceKind.whole, small))).toThrow(MalformedFrame);
     expect(() => openParser().parser.push(piece(PieceKind.hello, small))).toThrow(MalformedFrame);
   });
 
-  it('E100 rejects pieces without a large frame, and a large frame within another', () => {
+  it('rejects pieces without a large frame, and a large frame within another', () => {
     const [first, more] = cutFrame(new Uint8Array(PIECE_BYTES_MAX + 1), crc32) as [Uint8Array, Uint8Array];
     expect(() => openParser().parser.push(more)).toThrow(MalformedFrame);
     const { parser } = openParser();

@@ -40,20 +40,20 @@ describe('the handshake', () => {
     expect(new HandshakeGuard(two).checkWelcome(1, welcome).kind).toBe('accepted');
   });
 
-  it('E24 rejects another cluster, naming both ids', () => {
+  it('rejects another cluster, naming both ids', () => {
     const verdict = new HandshakeGuard(one).checkHello(helloOf({ ...two, clusterId: 'beta' }));
     expect(verdict).toMatchObject({ kind: 'rejected', reason: 'WRONG_CLUSTER' });
     expect(JSON.stringify(verdict)).toMatch(/beta.*alpha/);
   });
 
-  it('E24 rejects a call meant for another node at this address, on both sides', () => {
+  it('rejects a call meant for another node at this address, on both sides', () => {
     expect(new HandshakeGuard(one).checkHello(helloOf(two, 3))).toMatchObject({ reason: 'WRONG_NODE' });
     const guard = new HandshakeGuard(one);
     const welcome = new HandshakeGuard(two).welcome({ kind: 'accepted', isNewStart: true });
     expect(guard.checkWelcome(3, welcome)).toMatchObject({ reason: 'WRONG_NODE' });
   });
 
-  it('E24 rejects an earlier start of a node, whichever side knows the later one', () => {
+  it('rejects an earlier start of a node, whichever side knows the later one', () => {
     const guard = new HandshakeGuard(one);
     const welcome = new HandshakeGuard(two).welcome({ kind: 'accepted', isNewStart: true });
     expect(guard.checkWelcome(2, welcome)).toMatchObject({ kind: 'accepted', isNewStart: true });
@@ -65,7 +65,7 @@ describe('the handshake', () => {
     expect(guard.isCurrent(2, 4)).toBe(false);
   });
 
-  it('E121 rejects two copies of one directory: the same boot number with a different nonce', () => {
+  it('rejects two copies of one directory: the same boot number with a different nonce', () => {
     const guard = new HandshakeGuard(one);
     guard.checkHello(helloOf(two));
     expect(guard.checkHello(helloOf({ ...two, nonce: 'copy' }))).toMatchObject({
@@ -76,7 +76,7 @@ describe('the handshake', () => {
     });
   });
 
-  it('E121 rejects a start that is old according to the meta group, without any contact with the newer one', () => {
+  it('rejects a start that is old according to the meta group, without any contact with the newer one', () => {
     const guard = new HandshakeGuard(one);
     expect(guard.setRegisteredStart(2, { bootNumber: 6, nonce: 'later' })).toBe(false);
     expect(guard.checkHello(helloOf(two))).toMatchObject({ reason: 'OLD_DATA_DIRECTORY' });
@@ -86,7 +86,7 @@ describe('the handshake', () => {
     expect(guard.checkHello(helloOf({ ...two, bootNumber: 7 })).kind).toBe('accepted');
   });
 
-  it('E121 accepts the copy that the meta group has registered, whichever connected first', () => {
+  it('accepts the copy that the meta group has registered, whichever connected first', () => {
     const guard = new HandshakeGuard(one);
     guard.checkHello(helloOf({ ...two, nonce: 'copy' }));
     expect(guard.setRegisteredStart(2, two)).toBe(true);
@@ -96,7 +96,7 @@ describe('the handshake', () => {
     expect(guard.checkHello(helloOf(two))).toMatchObject({ kind: 'accepted', isNewStart: true });
   });
 
-  it('E121 defers a later start while the earlier one is connected, until the meta group has the later one', () => {
+  it('defers a later start while the earlier one is connected, until the meta group has the later one', () => {
     let speaks = true;
     const guard = new HandshakeGuard(one, undefined, undefined, () => speaks);
     guard.checkHello(helloOf(two));
@@ -110,7 +110,7 @@ describe('the handshake', () => {
     expect(guard.checkHello(helloOf(last)), 'after an end').toMatchObject({ kind: 'accepted' });
   });
 
-  it('E121 accepts the start that the meta group has again, once a copy that connected meanwhile is gone', () => {
+  it('accepts the start that the meta group has again, once a copy that connected meanwhile is gone', () => {
     let speaks = false;
     const guard = new HandshakeGuard(one, undefined, undefined, () => speaks);
     guard.setRegisteredStart(2, two);
@@ -131,7 +131,7 @@ describe('the handshake', () => {
     expect(new HandshakeGuard(two).checkWelcome(1, welcome)).toMatchObject({ reason: 'NODE_REMOVED' });
   });
 
-  it('E146 remembers only the nodes of the meta group, and a few that are joining', () => {
+  it('remembers only the nodes of the meta group, and a few that are joining', () => {
     const guard = new HandshakeGuard(one);
     const kindOf = (nodeId: number): string => guard.checkHello(helloOf({ ...two, nodeId })).kind;
     for (let nodeId = 2; nodeId < 258; nodeId++) expect(kindOf(nodeId)).toBe('accepted');
@@ -148,7 +148,7 @@ describe('the handshake', () => {
     expect(guard.checkHello(later)).toMatchObject({ kind: 'accepted', isNewStart: false });
   });
 
-  it('E125 accepts builds that support the current version, and rejects others on both sides, naming the next step', () => {
+  it('accepts builds that support the current version, and rejects others on both sides, naming the next step', () => {
     const older = (): HandshakeGuard => new HandshakeGuard(two, { min: 1, max: 3 }, 3);
     const newer = new HandshakeGuard(one, { min: 2, max: 4 }, 3);
     expect(newer.checkHello(older().hello('raft', 1))).toMatchObject({ kind: 'accepted' });

@@ -30,7 +30,7 @@ function submit(t: ReplicaUnderTest, sink: CommandSink, token: number, command: 
   t.replica.submitWrite(command, 0, command.length, sink, token);
 }
 
-test('E114 earlier commands are proposed during the copy, and later ones wait for it', () => {
+test('earlier commands are proposed during the copy, and later ones wait for it', () => {
   const t = new ReplicaUnderTest([1], OPTIONS).lead();
   const sink = new RecordingSink();
   [setCommand('a', '1'), LARGE, setCommand('a', '2')].forEach((each, i) => submit(t, sink, i, each));
@@ -42,7 +42,7 @@ test('E114 earlier commands are proposed during the copy, and later ones wait fo
   expect(isSame((t.entries().at(-2) as Uint8Array).subarray(ENTRY_HEADER_BYTES + 4), LARGE)).toBe(true);
 });
 
-test('E114 a read that needs a later timestamp does not wait for the copy', () => {
+test('a read that needs a later timestamp does not wait for the copy', () => {
   const t = new ReplicaUnderTest([1], OPTIONS).lead();
   const sink = new RecordingSink();
   submit(t, sink, 0, setCommand('a', '1', 10));
@@ -59,7 +59,7 @@ test('E114 a read that needs a later timestamp does not wait for the copy', () =
   expect([sink.lines.length, ofLarge - ofRead]).toEqual([3, 5]);
 });
 
-test('E114 a command that is rejected during its copy is returned whole, and is never proposed', () => {
+test('a command that is rejected during its copy is returned whole, and is never proposed', () => {
   const t = new ReplicaUnderTest([1, 2, 3]).lead();
   const rejected: boolean[] = [];
   const sink: CommandSink = {
@@ -77,7 +77,7 @@ test('E114 a command that is rejected during its copy is returned whole, and is 
   expect([rejected, t.entries().length]).toEqual([[true], entryCount]);
 });
 
-test('E114 an eviction and the wall clock are added to the entry in place', () => {
+test('an eviction and the wall clock are added to the entry in place', () => {
   const sink = new RecordingSink();
   const due: (() => void)[] = [];
   const fields = { sinks: [sink], tokens: [1], queueIds: [0], readBarrier: 0 };
@@ -115,7 +115,7 @@ test('E114 an eviction and the wall clock are added to the entry in place', () =
   ]).toEqual([true, true]);
 });
 
-test('E114 a large entry that is slow to commit makes its shard busy, for a limited time', () => {
+test('a large entry that is slow to commit makes its shard busy, for a limited time', () => {
   const t = new ReplicaUnderTest([1, 2, 3], OPTIONS).lead();
   submit(t, new RecordingSink(), 1, LARGE);
   t.world.run(1);

@@ -33,7 +33,7 @@ test('a batch is found by index and term, once', () => {
   expect(sink.lines).toEqual([]);
 });
 
-test('E27 if another entry is committed at the index, the commands are rejected and can be retried', () => {
+test('if another entry is committed at the index, the commands are rejected and can be retried', () => {
   const sink = new RecordingSink();
   const proposals = new Proposals();
   proposals.add(5, 2, batchOf(sink, 1, 2), 100);
@@ -42,7 +42,7 @@ test('E27 if another entry is committed at the index, the commands are rejected 
   expect(proposals.length).toBe(0);
 });
 
-test('E27 a committed entry of a later term rules out old proposals, also at higher indexes', () => {
+test('a committed entry of a later term rules out old proposals, also at higher indexes', () => {
   const sink = new RecordingSink();
   const proposals = new Proposals();
   proposals.add(5, 2, batchOf(sink, 1), 100);
@@ -57,7 +57,7 @@ test('E27 a committed entry of a later term rules out old proposals, also at hig
   expect(sink.lines).toEqual(['2 rejected NOT_LEADER 0: set k=2', '3 rejected NOT_LEADER 0: set k=3']);
 });
 
-test('E27 an entry that was overwritten here gets its result if another leader commits it after all', () => {
+test('an entry that was overwritten here gets its result if another leader commits it after all', () => {
   const sink = new RecordingSink();
   const proposals = new Proposals();
   const first = batchOf(sink, 1);
@@ -69,7 +69,7 @@ test('E27 an entry that was overwritten here gets its result if another leader c
   expect(sink.lines).toEqual(['2 rejected NOT_LEADER 0: set k=2']);
 });
 
-test('E27 when a snapshot skips an index, only that index’s waiters get an unknown outcome', () => {
+test('when a snapshot skips an index, only that index’s waiters get an unknown outcome', () => {
   const sink = new RecordingSink();
   const proposals = new Proposals();
   for (const index of [5, 6, 7]) proposals.add(index, 2, batchOf(sink, index), 0);

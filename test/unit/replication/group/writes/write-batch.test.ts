@@ -16,7 +16,7 @@ function add(builder: WriteBatchBuilder, command: Uint8Array, readBarrier = 0): 
   builder.add(command, 0, command.length, readBarrier, new RecordingSink(), 0);
 }
 
-test('E33 takes as many bytes as the limit allows, and not one more', () => {
+test('takes as many bytes as the limit allows, and not one more', () => {
   const builder = new WriteBatchBuilder();
   add(builder, filled(1000));
   const left = ENTRY_BYTES_MAX - builder.bytes - 4;
@@ -27,7 +27,7 @@ test('E33 takes as many bytes as the limit allows, and not one more', () => {
   expect(builder.fits(0)).toBe(false);
 });
 
-test('E33 takes as many commands as the limit allows, and not one more', () => {
+test('takes as many commands as the limit allows, and not one more', () => {
   const builder = new WriteBatchBuilder();
   for (let i = 0; i < ENTRY_COMMANDS_MAX; i++) {
     expect(builder.fits(5)).toBe(true);
@@ -36,7 +36,7 @@ test('E33 takes as many commands as the limit allows, and not one more', () => {
   expect(builder.fits(5)).toBe(false);
 });
 
-test('E33 a command larger than an entry gets one of its own', () => {
+test('a command larger than an entry gets one of its own', () => {
   const builder = new WriteBatchBuilder();
   expect(builder.fits(ENTRY_BYTES_MAX * 3)).toBe(true);
   add(builder, filled(ENTRY_BYTES_MAX * 3));

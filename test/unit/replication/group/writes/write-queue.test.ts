@@ -39,7 +39,7 @@ function wait(t: ReplicaUnderTest, ms: number): void {
   }
 }
 
-test('E20 writes that arrive during a transfer are held, and then rejected with the new leader’s id', () => {
+test('writes that arrive during a transfer are held, and then rejected with the new leader’s id', () => {
   const { t, sink } = transferring();
   write(t, sink, 1);
   write(t, sink, 2);
@@ -55,7 +55,7 @@ test('E20 writes that arrive during a transfer are held, and then rejected with 
   expect(t.replica.accepts).toBe(false);
 });
 
-test('E20 a vote for the target ends the hold, without naming a leader', () => {
+test('a vote for the target ends the hold, without naming a leader', () => {
   const { t, sink } = transferring();
   write(t, sink, 1);
   t.settle();
@@ -65,7 +65,7 @@ test('E20 a vote for the target ends the hold, without naming a leader', () => {
   expect(sink.lines).toEqual(['1 rejected NOT_LEADER 0: set a=1']);
 });
 
-test('E20 held writes are proposed in order if the target did not take over', () => {
+test('held writes are proposed in order if the target did not take over', () => {
   const { t, sink } = transferring({ electionTicks: 10 });
   write(t, sink, 1);
   const get = getCommand('a');
@@ -79,7 +79,7 @@ test('E20 held writes are proposed in order if the target did not take over', ()
   expect(sink.lines).toEqual(['1: ok', '2: "1"', '3: ok']);
 });
 
-test('E20 a newly elected leader accepts writes, and proposes them after its first entry', () => {
+test('a newly elected leader accepts writes, and proposes them after its first entry', () => {
   const t = new ReplicaUnderTest(IDS);
   const sink = new RecordingSink();
   t.replica.raft.campaign();
@@ -99,7 +99,7 @@ test('E20 a newly elected leader accepts writes, and proposes them after its fir
   expect(sink.lines).toEqual(['1: ok']);
 });
 
-test('E20 held writes are bounded: above the limit all are rejected until the transfer ends', () => {
+test('held writes are bounded: above the limit all are rejected until the transfer ends', () => {
   const { t, sink } = transferring({ electionTicks: 10 });
   const count = (HELD_BATCHES_MAX + 1) * ENTRY_COMMANDS_MAX;
   for (let i = 0; i < count; i++) write(t, sink, i);
@@ -121,7 +121,7 @@ test('E20 held writes are bounded: above the limit all are rejected until the tr
   expect(sink.lines).toEqual(['2: ok']);
 });
 
-test('E20 no write is held beyond the time limit, even by a leader that cannot commit', () => {
+test('no write is held beyond the time limit, even by a leader that cannot commit', () => {
   const { t, sink } = transferring(PATIENT);
   write(t, sink, 1);
   wait(t, HOLD_MS_MAX);

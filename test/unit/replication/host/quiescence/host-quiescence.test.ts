@@ -51,7 +51,7 @@ function write(node: TestNode, group: number, sink: RecordingSink, ttlMs = 0): v
   node.replica(group).submitWrite(command, 0, command.length, sink, group);
 }
 
-test('E85 quiesced groups send no messages of their own, and their number adds no cost', () => {
+test('quiesced groups send no messages of their own, and their number adds no cost', () => {
   const costs = [4, GROUPS].map((groups) => {
     const hosts = makeQuiet(groups, true);
     const terms = groupsOf(groups).map((group) => hosts.node(1).replica(group).raft.term);
@@ -91,7 +91,7 @@ test('a write and a read on a quiesced group are answered immediately, and the g
   expect(hosts.agree(1)).toBe(true);
 });
 
-test('E111 after a node dies, its groups have new leaders within 5 s, and all groups serve and quiesce again', () => {
+test('after a node dies, its groups have new leaders within 5 s, and all groups serve and quiesce again', () => {
   const hosts = makeQuiet(GROUPS);
   const dead = hosts.leader(1);
   const others = hosts.nodes.filter((node) => node !== dead);
@@ -117,7 +117,7 @@ test('E111 after a node dies, its groups have new leaders within 5 s, and all gr
   expect(others.map((node) => node.count('raft_quiesces_total'))).toEqual(quietBefore);
 });
 
-test('E111 a partitioned follower catches up when it reconnects, without an election', () => {
+test('a partitioned follower catches up when it reconnects, without an election', () => {
   const hosts = makeQuiet(8);
   const leader = hosts.leader(1);
   const away = hosts.node((leader.id % 3) + 1);
@@ -137,7 +137,7 @@ test('E111 a partitioned follower catches up when it reconnects, without an elec
   expect(terms()).toEqual(before);
 });
 
-test('E111 a partitioned learner catches up when it reconnects, even though learners send no requests', () => {
+test('a partitioned learner catches up when it reconnects, even though learners send no requests', () => {
   const hosts = makeQuiet(1);
   const leader = hosts.leader(1);
   const away = hosts.node((leader.id % 3) + 1);
@@ -157,7 +157,7 @@ test('E111 a partitioned learner catches up when it reconnects, even though lear
   hosts.world.until(() => hosts.agree(1), 'caught up', 1000);
 });
 
-test('E111 if the leader’s node restarts within a heartbeat, its new boot number wakes the followers', () => {
+test('if the leader’s node restarts within a heartbeat, its new boot number wakes the followers', () => {
   const hosts = makeQuiet(GROUPS);
   const old = hosts.leader(1);
   const orphans = ledBy(hosts, old, GROUPS);
@@ -179,7 +179,7 @@ test('E111 if the leader’s node restarts within a heartbeat, its new boot numb
   hosts.world.until(() => isQuiet(hosts, GROUPS, others), 'quiet again', 10_000);
 });
 
-test('E111 when only the leader’s replica stops, its group elects a new leader, and the node’s other groups stay quiesced', () => {
+test('when only the leader’s replica stops, its group elects a new leader, and the node’s other groups stay quiesced', () => {
   const hosts = makeQuiet(GROUPS);
   const leader = hosts.leader(1);
   const others = hosts.nodes.filter((node) => node !== leader);
@@ -237,7 +237,7 @@ test('a quiesce offer that arrives after its sender’s leadership ended quiesce
   expect(follower.replica(1).raft.quiesced).toBe(false);
 });
 
-test('E85 a quiesced group wakes when an item expires, removes it, and quiesces again', () => {
+test('a quiesced group wakes when an item expires, removes it, and quiesces again', () => {
   const hosts = makeHosts(1);
   const leader = hosts.leader(1);
   const sink = new RecordingSink();
@@ -280,7 +280,7 @@ test('a node that was stalled sends its leaders’ heartbeats before the other n
 });
 
 test.each([null, { promiseMs: 100, driftRatio: 0.1, startedAtMs: 0 }])(
-  'E111 an idle group quiesces with lease %o, and a read just before that starts no election',
+  'an idle group quiesces with lease %o, and a read just before that starts no election',
   (lease) => {
     for (let afterMs = 150; afterMs < 350; afterMs += lease === null ? 5 : 40) {
       const hosts = new TestHosts(3, { seed: 5, raft: { lease } });
@@ -304,7 +304,7 @@ test.each([null, { promiseMs: 100, driftRatio: 0.1, startedAtMs: 0 }])(
   },
 );
 
-test('E111 a group quiesces even if a dead node’s follower needs a snapshot, and streams it when the node returns', () => {
+test('a group quiesces even if a dead node’s follower needs a snapshot, and streams it when the node returns', () => {
   const hosts = new TestHosts(3);
   hosts.addGroup(1, { bytes: 1 << 30, entries: 5 });
   hosts.start();

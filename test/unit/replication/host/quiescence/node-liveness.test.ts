@@ -17,7 +17,7 @@ function heard(...headers: RaftFrameHeader[]): NodeLiveness {
   return liveness;
 }
 
-test('E111 a higher boot number invalidates all of the node’s leaderships; frames from an earlier process are ignored', () => {
+test('a higher boot number invalidates all of the node’s leaderships; frames from an earlier process are ignored', () => {
   const liveness = heard(header(3, 5));
   expect(liveness.noteFrame(2, header(2, 9, [1]), 10)).toBe(false);
   expect(liveness.takeEvents()).toEqual([]);
@@ -56,7 +56,7 @@ test('a node counts as up since the first frame from its current process, unless
   expect(liveness.isUpFor(3, 0, 300)).toBe(false);
 });
 
-test('E111 ended leaderships are reported per group, or for all groups if some reports were missed', () => {
+test('ended leaderships are reported per group, or for all groups if some reports were missed', () => {
   const liveness = heard(header(1, 2, [7, 8]));
   liveness.noteFrame(2, header(1, 2, [7, 8]), 10);
   expect(liveness.takeEvents()).toEqual([]);
@@ -94,7 +94,7 @@ test.each([
   },
 );
 
-test('E113 a late check is postponed once, and reports the local stall if it was long', () => {
+test('a late check is postponed once, and reports the local stall if it was long', () => {
   const liveness = heard(header(1));
   liveness.checkTimeouts(0);
   liveness.checkTimeouts(5000);

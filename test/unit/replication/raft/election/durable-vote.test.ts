@@ -26,7 +26,7 @@ function play(cluster: RaftCluster, passes: (message: Message) => boolean = () =
   }
 }
 
-test('E145 a candidate with the votes of all others leads only once its own vote is durable', () => {
+test('a candidate with the votes of all others leads only once its own vote is durable', () => {
   const cluster = new RaftCluster(makeConfiguration([1, 2, 3]), () => GUARDED);
   cluster.at(1).slow = true;
   cluster.raft(1).campaign();
@@ -36,7 +36,7 @@ test('E145 a candidate with the votes of all others leads only once its own vote
   expect([cluster.raft(1).role, cluster.raft(1).term]).toEqual(['leader', 1]);
 });
 
-test('E145 a candidate that loses power before its vote is durable does not lead the same term with two logs', () => {
+test('a candidate that loses power before its vote is durable does not lead the same term with two logs', () => {
   const cluster = new RaftCluster(makeConfiguration([1, 2, 3]), () => GUARDED);
   const isVote = ({ type }: Message): boolean => type === 'vote' || type === 'vote_response';
   cluster.at(1).slow = true;
@@ -63,7 +63,7 @@ test('E145 a candidate that loses power before its vote is durable does not lead
   for (const id of [2, 3]) expect(cluster.at(id).applied).toEqual(cluster.at(1).applied);
 });
 
-test('E145 a vote granted for a longer log does not elect a candidate whose log was shortened by a power loss', () => {
+test('a vote granted for a longer log does not elect a candidate whose log was shortened by a power loss', () => {
   const cluster = new RaftCluster(makeConfiguration([1, 2, 3]));
   cluster.raft(3).campaign();
   cluster.settle();

@@ -25,7 +25,7 @@ function grants(raft: Raft): number[] {
     .map((message) => message.to);
 }
 
-test('E13 a vote is sent only when it is durable; one that is lost in a crash was never sent', () => {
+test('a vote is sent only when it is durable; one that is lost in a crash was never sent', () => {
   const cluster = new RaftCluster(makeConfiguration(IDS));
   cluster.at(3).slow = true;
   cluster.raft(3).step(makeMessage('vote', { from: 1, to: 3 }));
@@ -41,7 +41,7 @@ test('E13 a vote is sent only when it is durable; one that is lost in a crash wa
   expect(cluster.network).toMatchObject([{ to: 2, granted: true }]);
 });
 
-test('E13 a durable vote is remembered after a restart', () => {
+test('a durable vote is remembered after a restart', () => {
   const raft = makeFollower(IDS, [], {}, { hardState: { term: 4, vote: 3, commit: 0 } });
   raft.step(makeMessage('vote', { from: 2, term: 4 }));
   expect(grants(raft)).toEqual([]);
@@ -49,12 +49,12 @@ test('E13 a durable vote is remembered after a restart', () => {
   expect(grants(raft)).toEqual([3]);
 });
 
-test('E14 a restart begins in the term on disk', () => {
+test('a restart begins in the term on disk', () => {
   const raft = makeFollower(IDS, makeEntries([1]), {}, { hardState: { term: 9, vote: 0, commit: 1 } });
   expect([raft.term, raft.role, raft.commit]).toEqual([9, 'follower', 1]);
 });
 
-test('E18 a candidate’s own vote does not count if it becomes durable after the election was lost', () => {
+test('a candidate’s own vote does not count if it becomes durable after the election was lost', () => {
   const raft = makeFollower();
   raft.campaign();
   const first = raft.ready();
@@ -63,7 +63,7 @@ test('E18 a candidate’s own vote does not count if it becomes durable after th
   expect([raft.role, raft.leader]).toEqual(['follower', 2]);
 });
 
-test('E18 a candidate’s own vote of an older campaign does not count in the next', () => {
+test('a candidate’s own vote of an older campaign does not count in the next', () => {
   const raft = makeFollower([1]);
   const pair = makeFollower([1, 2]);
   for (const one of [raft, pair]) one.campaign();
@@ -77,7 +77,7 @@ test('E18 a candidate’s own vote of an older campaign does not count in the ne
   expect(pair.role).toBe('leader');
 });
 
-test('E15 PreVote: an isolated replica never raises its term', () => {
+test('PreVote: an isolated replica never raises its term', () => {
   const raft = makeFollower(IDS, [], GUARDED);
   for (let i = 0; i < 1000; i++) raft.tick(true);
   expect([raft.role, raft.term]).toEqual(['precandidate', 0]);
@@ -107,7 +107,7 @@ test('a prevote rejection with a later term updates the precandidate’s term', 
   expect([raft.role, raft.term]).toEqual(['follower', 8]);
 });
 
-test('E16 a replica that hears from its leader ignores vote requests, except on a transfer', () => {
+test('a replica that hears from its leader ignores vote requests, except on a transfer', () => {
   for (const pre of [true, false]) {
     const raft = makeFollower(IDS, [], GUARDED);
     raft.step(makeMessage('heartbeat', { from: 2 }));
@@ -152,7 +152,7 @@ test('a leader that was wrongly reported as exited is followed again, with the n
   expect(raft.role).toBe('precandidate');
 });
 
-test('E16 a leader ignores vote requests while a quorum answers it, and steps down when none does', () => {
+test('a leader ignores vote requests while a quorum answers it, and steps down when none does', () => {
   const raft = makeLeader(IDS, [], { checkQuorum: true });
   raft.step(makeMessage('vote', { from: 3, term: 5 }));
   expect([raft.role, raft.term]).toEqual(['leader', 1]);
@@ -165,7 +165,7 @@ test('E16 a leader ignores vote requests while a quorum answers it, and steps do
   expect([raft.role, raft.term]).toEqual(['follower', 1]);
 });
 
-test('E17 a lost leader is replaced within a few timeouts, even if all timers start at the minimum', () => {
+test('a lost leader is replaced within a few timeouts, even if all timers start at the minimum', () => {
   for (let seed = 1; seed <= 100; seed++) {
     const prng = new Prng(seed);
     // Every replica draws the same first timeout. Later ones are random.
@@ -184,7 +184,7 @@ test('E17 a lost leader is replaced within a few timeouts, even if all timers st
   }
 });
 
-test('E19 dueling candidates elect a leader in bounded time over 1,000 seeds, even with an even number of voters', () => {
+test('dueling candidates elect a leader in bounded time over 1,000 seeds, even with an even number of voters', () => {
   for (let seed = 1; seed <= 1000; seed++) {
     const prng = new Prng(seed);
     const voters = [1, 2, 3, 4].slice(0, seed % 2 === 0 ? 2 : 4);
@@ -202,7 +202,7 @@ test('E19 dueling candidates elect a leader in bounded time over 1,000 seeds, ev
   }
 });
 
-test('E19 a higher term alone does not reset a follower’s timer, so a replica that can win is not delayed', () => {
+test('a higher term alone does not reset a follower’s timer, so a replica that can win is not delayed', () => {
   const raft = makeFollower(IDS, makeEntries([1, 1]));
   for (let i = 0; i < 9; i++) raft.tick(true);
   raft.step(makeMessage('vote', { term: 5 }));
@@ -211,7 +211,7 @@ test('E19 a higher term alone does not reset a follower’s timer, so a replica 
   expect([raft.role, raft.term]).toEqual(['candidate', 6]);
 });
 
-test('E113 late ticks trigger no timeouts until the sockets have been polled', () => {
+test('late ticks trigger no timeouts until the sockets have been polled', () => {
   const raft = makeFollower(IDS, [], GUARDED);
   raft.step(makeMessage('heartbeat'));
   settle(raft);
@@ -232,7 +232,7 @@ test('a learner neither campaigns nor counts, and answers when asked for its vot
   expect(grants(raft)).toEqual([2]);
 });
 
-test('E103 a suspect replica never campaigns, votes or acknowledges, and still follows terms', () => {
+test('a suspect replica never campaigns, votes or acknowledges, and still follows terms', () => {
   const raft = makeFollower(IDS, makeEntries([1]), { suspect: true });
   raft.campaign();
   for (let i = 0; i < 50; i++) raft.tick(true);
@@ -277,7 +277,7 @@ test('a sole voter becomes the leader on its first tick; a group without voters 
   expect([none.role, none.hasReady()]).toEqual(['follower', false]);
 });
 
-test('E23 a replica without a configuration accepts messages of any replica that has one: it may be a voter by now', () => {
+test('a replica without a configuration accepts messages of any replica that has one: it may be a voter by now', () => {
   const raft = createRaft(makeOptions(1), { ...makeInitial([]), configuration: NO_CONFIGURATION });
   expect(raft.step(makeMessage('vote', { term: 3, configurationVersion: 0 }))).toBe('unknown_sender');
   raft.step(makeMessage('vote', { term: 3 }));

@@ -26,7 +26,7 @@ function orders(raft: Raft): number[] {
     .map((message) => message.to);
 }
 
-test('E20 a transferee that has all entries is told to campaign at once; one that lags, when it has caught up', () => {
+test('a transferee that has all entries is told to campaign at once; one that lags, when it has caught up', () => {
   const raft = makeSettledLeader();
   expect(raft.transferLeader(2)).toBe(true);
   expect(orders(raft)).toEqual([2]);
@@ -41,7 +41,7 @@ test('E20 a transferee that has all entries is told to campaign at once; one tha
   expect(orders(busy)).toEqual([2]);
 });
 
-test('E20 a lost timeout_now message is sent again', () => {
+test('a lost timeout_now message is sent again', () => {
   const raft = makeSettledLeader();
   raft.transferLeader(2);
   settle(raft);
@@ -49,7 +49,7 @@ test('E20 a lost timeout_now message is sent again', () => {
   expect(orders(raft)).toEqual([2]);
 });
 
-test('E20 proposals are rejected during a transfer, which is aborted after an election timeout', () => {
+test('proposals are rejected during a transfer, which is aborted after an election timeout', () => {
   const raft = makeSettledLeader();
   raft.transferLeader(3);
   for (let i = 0; i < 9; i++) raft.tick(true);
@@ -59,7 +59,7 @@ test('E20 proposals are rejected during a transfer, which is aborted after an el
   expect(raft.propose(encodeUtf8('x')).kind).toBe('appended');
 });
 
-test('E20 a transferee far behind causes no pause: proposals are accepted until it has nearly caught up', () => {
+test('a transferee far behind causes no pause: proposals are accepted until it has nearly caught up', () => {
   const raft = makeSettledLeader();
   for (let i = 0; i < 40; i++) raft.propose(encodeUtf8(`v${i}`));
   settle(raft);
@@ -77,7 +77,7 @@ test('E20 a transferee far behind causes no pause: proposals are accepted until 
   expect(orders(raft)).toEqual([2]);
 });
 
-test('E20 a second request with the same transferee does not prolong the transfer', () => {
+test('a second request with the same transferee does not prolong the transfer', () => {
   const raft = makeSettledLeader();
   raft.transferLeader(3);
   for (let i = 0; i < 9; i++) raft.tick(true);
@@ -86,7 +86,7 @@ test('E20 a second request with the same transferee does not prolong the transfe
   expect(raft.status().transferTarget).toBe(0);
 });
 
-test('E20 a transfer with proposals in flight loses none of them, in spite of PreVote and stickiness', () => {
+test('a transfer with proposals in flight loses none of them, in spite of PreVote and stickiness', () => {
   const cluster = new RaftCluster(makeConfiguration(IDS), () => ({ preVote: true, checkQuorum: true }));
   cluster.raft(1).campaign();
   cluster.settle();
@@ -98,7 +98,7 @@ test('E20 a transfer with proposals in flight loses none of them, in spite of Pr
   expect(cluster.at(3).applied.filter((entry) => entry.data.length > 0).length).toBe(5);
 });
 
-test('E20 a late timeout_now message is ignored by a replica that follows another leader by now', () => {
+test('a late timeout_now message is ignored by a replica that follows another leader by now', () => {
   const cluster = new RaftCluster(makeConfiguration(IDS));
   cluster.raft(1).campaign();
   cluster.settle();

@@ -9,7 +9,7 @@ test('a confirmed Ready confirms all older ones', () => {
   expect(ledger.takeUpTo(4)).toMatchObject({ number: 4, lastIndex: 40 });
 });
 
-test('E25 truncating the log lowers the index that each pending Ready confirms', () => {
+test('truncating the log lowers the index that each pending Ready confirms', () => {
   const ledger = new PersistLedger();
   ledger.add(1, 5, 1, 0);
   ledger.clamp(4);
@@ -19,7 +19,7 @@ test('E25 truncating the log lowers the index that each pending Ready confirms',
   expect([1, 2, 3].map((number) => ledger.takeUpTo(number)?.lastIndex)).toEqual([4, 4, 6]);
 });
 
-test('E65 while the disk hangs the ledger stays bounded, and confirms late rather than early', () => {
+test('while the disk hangs the ledger stays bounded, and confirms late rather than early', () => {
   const ledger = new PersistLedger();
   for (let number = 1; number <= 5000; number++) ledger.add(number, number, 1, 0);
   expect(ledger.length).toBeLessThan(1000);

@@ -19,7 +19,7 @@ test('the ring grows, wraps, and keeps its entries in order', () => {
   expect(tail.bytes).toBe(entries.length * (ENTRY_OVERHEAD_BYTES + 1));
 });
 
-test('E33 a slice at the byte limit takes what fits exactly, and one entry when none fits', () => {
+test('a slice at the byte limit takes what fits exactly, and one entry when none fits', () => {
   const tail = makeTail(1, 5);
   const one = ENTRY_OVERHEAD_BYTES + 1;
   const lengths = [0, 1, one, 2 * one - 1, 2 * one, 2 * one + 1].map((max) => tail.slice(1, 5, max).length);

@@ -42,7 +42,7 @@ test('adding or removing one voter needs no joint configuration, replacing one d
   expect(isJoint(planned(current, { promote: [4, 5] }))).toBe(true);
 });
 
-test('E132 a made-up configuration is superseded by the same members under a higher version', () => {
+test('a made-up configuration is superseded by the same members under a higher version', () => {
   const current = makeConfiguration(IDS, { learners: [4] });
   const madeUp = { version: current.version + 7, highestId: current.highestId + 2 };
   expect(planned(current, { supersedes: madeUp })).toEqual({
@@ -87,7 +87,7 @@ test('a node has one vote: a replica is added by the same change that removes th
   expect(planned(current, { promote: [4], demote: [2] }).voters).toEqual([1, 3, 4]);
 });
 
-test('E42 a new member can’t have an id that the group ever used', () => {
+test('a new member can’t have an id that the group ever used', () => {
   const current = makeConfiguration([1, 2], { highestId: 7 });
   const change = { expectedVersion: 1, addLearners: [{ replica: 7, node: 3 }] };
   expect(planChange(current, change)).toEqual({
@@ -96,7 +96,7 @@ test('E42 a new member can’t have an id that the group ever used', () => {
   });
 });
 
-test('E46 a learner that never answered does not become a voter, so the quorum is not lost', () => {
+test('a learner that never answered does not become a voter, so the quorum is not lost', () => {
   const cluster = new RaftCluster(makeConfiguration([1, 2], { learners: [3] }));
   cluster.isolate(3);
   const leader = cluster.raft(1);
@@ -113,7 +113,7 @@ test('E46 a learner that never answered does not become a voter, so the quorum i
   expect([leader.configuration.learners, leader.commit === leader.lastIndex]).toEqual([[3, 4], true]);
 });
 
-test('E43 a learner that is far behind, or is being sent the state, is not promoted; caught up, it is', () => {
+test('a learner that is far behind, or is being sent the state, is not promoted; caught up, it is', () => {
   const cluster = new RaftCluster(makeConfiguration([1], { learners: [2] }), () => ({ promotionLagMax: 2 }));
   const leader = cluster.raft(1);
   leader.campaign();
@@ -136,7 +136,7 @@ test('E43 a learner that is far behind, or is being sent the state, is not promo
   expect(cluster.raft(2).configuration.voters).toEqual([1, 2]);
 });
 
-test('E44 a snapshot whose configuration is older than the current one replaces the state but not the configuration', () => {
+test('a snapshot whose configuration is older than the current one replaces the state but not the configuration', () => {
   const inForce = makeConfiguration([1, 2, 3, 4], { version: 6 });
   const raft = makeFollower(IDS, [], {}, { configuration: inForce });
   const snapshot = { index: 9, term: 1, configuration: makeConfiguration(IDS, { version: 3 }) };
@@ -145,7 +145,7 @@ test('E44 a snapshot whose configuration is older than the current one replaces 
   expect(raft.configuration).toBe(inForce);
 });
 
-test('E112 a new member is not removed by configurations from before it joined', () => {
+test('a new member is not removed by configurations from before it joined', () => {
   const raft = makeFollower(IDS, [], { id: 9 }, { configuration: NO_CONFIGURATION });
   const snapshot = { index: 9, term: 1, configuration: makeConfiguration(IDS, { version: 3 }) };
   raft.step(makeMessage('snapshot', { to: 9, snapshot }));
@@ -206,7 +206,7 @@ test('a suspect follower reports itself to the leader, and never counts for a qu
   expect(sent(raft)).toEqual([]);
 });
 
-test('E39 if the leader crashes after any message of a joint change, the next leader completes the change, or it never happened', () => {
+test('if the leader crashes after any message of a joint change, the next leader completes the change, or it never happened', () => {
   const outcomes = new Set<string>();
   for (let delivered = 0; delivered <= 40; delivered++) {
     const cluster = new RaftCluster(makeConfiguration(IDS, { learners: [4, 5] }));
@@ -236,7 +236,7 @@ test('E39 if the leader crashes after any message of a joint change, the next le
   expect([...outcomes].sort()).toEqual(['1,2,3', '3,4,5']);
 });
 
-test('E49 a change made on the wrong side of a partition never takes effect', () => {
+test('a change made on the wrong side of a partition never takes effect', () => {
   const cluster = new RaftCluster(makeConfiguration(IDS, { learners: [4] }));
   const old = cluster.raft(1);
   old.campaign();
@@ -254,7 +254,7 @@ test('E49 a change made on the wrong side of a partition never takes effect', ()
   for (const id of cluster.ids()) expect(cluster.raft(id).configuration.voters).toEqual([1, 2, 3, 4]);
 });
 
-test('E103 a suspect replica that gets no messages reports itself, which wakes a quiesced leader', () => {
+test('a suspect replica that gets no messages reports itself, which wakes a quiesced leader', () => {
   const cluster = new RaftCluster(makeConfiguration(IDS), (id) => ({
     quiesceTicks: 2,
     suspect: id === 3 && isLost,

@@ -1,4 +1,4 @@
-/** Goal: E8 in the core. A non-leader gets a read index from its leader, and that index is always valid. */
+/** A non-leader gets a read index from its leader, and that index is always valid. */
 import { expect, test } from 'vitest';
 import type { Message, Raft, RaftOptions, ReadOutcome } from '../../../../../src/replication/raft/index.js';
 import {
@@ -32,7 +32,7 @@ function ask(raft: Raft, context: number): Extract<Message, { type: 'read_reques
   return request;
 }
 
-test('E8 a follower requests the read index from its leader', () => {
+test('a follower requests the read index from its leader', () => {
   const raft = makeLed();
   const request = ask(raft, 7);
   expect(request).toMatchObject({ to: 3, term: 1 });
@@ -40,7 +40,7 @@ test('E8 a follower requests the read index from its leader', () => {
   expect(outcomes(raft)).toEqual([{ kind: 'confirmed', context: 7, index: 12 }]);
 });
 
-test('E8 a learner can request a read index, too', () => {
+test('a learner can request a read index, too', () => {
   const configuration = makeConfiguration([2, 3], { learners: [1] });
   const raft = makeFollower([], [], {}, { configuration });
   raft.step(makeMessage('heartbeat', { from: 3 }));
@@ -50,10 +50,10 @@ test('E8 a learner can request a read index, too', () => {
   expect(outcomes(raft)).toEqual([{ kind: 'confirmed', context: 4, index: 2 }]);
 });
 
-test('E8 the leader answers after a round that began after the request, with its commit index', () => {
+test('the leader answers after a round that began after the request, with its commit index', () => {
   const raft = makeLeader(IDS);
   raft.step(makeMessage('read_request', { from: 3, context: 99 }));
-  // E1 also applies to other replicas' reads: no response until an entry of the leader's term is committed.
+  // This also applies to other replicas' reads: no response until an entry of the leader's term is committed.
   expect(sent(raft).filter((message) => message.type !== 'append')).toEqual([]);
   acknowledge(raft, 2);
   const rounds = sent(raft).filter((message) => message.type === 'read_round');
@@ -62,7 +62,7 @@ test('E8 the leader answers after a round that began after the request, with its
   expect(sent(raft)).toMatchObject([{ type: 'read_reply', to: 3, context: 99, index: 1, ok: true }]);
 });
 
-test('E2 followers’ requests count toward the leader’s limit, and are rejected above it', () => {
+test('followers’ requests count toward the leader’s limit, and are rejected above it', () => {
   const raft = makeLeader(IDS, [], { pendingReadsMax: 3 });
   for (let context = 0; context < 5; context++) raft.step(makeMessage('read_request', { from: 3, context }));
   const replies = sent(raft).filter((message) => message.type === 'read_reply');
@@ -76,7 +76,7 @@ test('E2 followers’ requests count toward the leader’s limit, and are reject
   expect(outcomes(asker)).toEqual([{ kind: 'aborted', context: 1, leader: 3 }]);
 });
 
-test('E3 a response is used once, and only for the attempt that requested it', () => {
+test('a response is used once, and only for the attempt that requested it', () => {
   const raft = makeLed();
   const first = ask(raft, 1);
   const reply = makeMessage('read_reply', { from: 3, context: first.context, index: 5, ok: true });
@@ -89,7 +89,7 @@ test('E3 a response is used once, and only for the attempt that requested it', (
   expect(outcomes(raft)).toEqual([]);
 });
 
-test('E3 an answer to a request from before a restart is ignored', () => {
+test('an answer to a request from before a restart is ignored', () => {
   let draws = 0;
   const random = (limit: number): number => ++draws % limit;
   const before = ask(makeLed({ random }), 1);
@@ -97,7 +97,7 @@ test('E3 an answer to a request from before a restart is ignored', () => {
   expect(after.context).not.toBe(before.context);
 });
 
-test('E6 E8 requests are aborted when their leader changes: another term, another leader, or none', () => {
+test('requests are aborted when their leader changes: another term, another leader, or none', () => {
   const events: [string, (raft: Raft) => void, number][] = [
     ['a new leader', (raft) => raft.step(makeMessage('heartbeat', { from: 2, term: 2 })), 2],
     ['a higher term', (raft) => raft.step(makeMessage('vote', { from: 2, term: 5 })), 0],

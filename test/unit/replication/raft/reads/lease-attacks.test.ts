@@ -2,6 +2,6 @@
 import { test } from 'vitest';
 import { LEASE_SCENARIOS } from '../../../../sim/mutants/lease-arena.js';
 
-test.each(Object.entries(LEASE_SCENARIOS))('E7 E8 no read is stale in the scenario %s', (_name, play) => {
+test.each(Object.entries(LEASE_SCENARIOS))('no read is stale in the scenario %s', (_name, play) => {
   play();
 });

@@ -26,7 +26,7 @@ function delaysOfWrites(stage: LeaseStage, count: number): number[] {
   return delays.filter((delayMs) => delayMs > 0);
 }
 
-test.each([3, 5])('E7 each of %i voters with readers holds a lease without gaps, under writes', (voters) => {
+test.each([3, 5])('each of %i voters with readers holds a lease without gaps, under writes', (voters) => {
   const stage = new LeaseStage({ voters });
   stage.decides = true;
   stage.run(3 * PROMISE_MS, () => {
@@ -45,7 +45,7 @@ test('a follower without readers and a learner get no lease, and a first read ge
   expect([stage.holds(2), stage.holds(4)]).toEqual([true, false]);
 });
 
-test('E7 a dead holder delays commits once, by at most one lease', () => {
+test('a dead holder delays commits once, by at most one lease', () => {
   const stage = new LeaseStage();
   stage.cluster.crash(3);
   const delays = delaysOfWrites(stage, 100);
@@ -166,7 +166,7 @@ test('a transfer and a membership change wait for no lease that can be returned'
   expect(holders(stage)).toEqual([1, 2]);
 });
 
-test('E20 a transfer outlasts the lease of a dead holder, and writes continue until it is ordered', () => {
+test('a transfer outlasts the lease of a dead holder, and writes continue until it is ordered', () => {
   const stage = new LeaseStage();
   stage.cluster.crash(3);
   stage.raft(1).transferLeader(2);
@@ -175,7 +175,7 @@ test('E20 a transfer outlasts the lease of a dead holder, and writes continue un
   expect(stage.until(() => stage.raft(2).leaderReady)).toBeLessThanOrEqual(PROMISE_MS);
 });
 
-test('E20 leases return after an abandoned transfer, in the same term if it was never ordered', () => {
+test('leases return after an abandoned transfer, in the same term if it was never ordered', () => {
   for (const isOrdered of [false, true]) {
     const stage = new LeaseStage();
     stage.decides = true;

@@ -1,5 +1,5 @@
 /**
- * Goal: E7 in the core. No replica is elected while a leader may rely on its lease, and a lease is invalidated
+ * No replica is elected while a leader may rely on its lease, and a lease is invalidated
  * immediately when necessary.
  */
 import { expect, test } from 'vitest';
@@ -47,7 +47,7 @@ function promiseFrom(raft: Raft, from: number, round: number): void {
   raft.step(makeMessage('read_round_response', { from, round, promiseMs: 1000 }));
 }
 
-test('E7 a lease is measured from the start of the round that a quorum acknowledged, not from the response', () => {
+test('a lease is measured from the start of the round that a quorum acknowledged, not from the response', () => {
   const raft = makeLessor();
   raft.noteTime(100);
   const round = beat(raft);
@@ -57,7 +57,7 @@ test('E7 a lease is measured from the start of the round that a quorum acknowled
   expectLeaseUntil(raft, 998);
 });
 
-test('E7 with leases disabled, every read needs a quorum', () => {
+test('with leases disabled, every read needs a quorum', () => {
   const raft = makeLessor({ checkQuorum: true });
   raft.readIndex(1);
   settle(raft);
@@ -65,7 +65,7 @@ test('E7 with leases disabled, every read needs a quorum', () => {
   expect(raft.leaseIndex()).toBe(0);
 });
 
-test('E7 a response without a promise (the voter’s record is not durable yet) confirms reads but grants no lease', () => {
+test('a response without a promise (the voter’s record is not durable yet) confirms reads but grants no lease', () => {
   const raft = makeLessor();
   raft.readIndex(5);
   settle(raft);
@@ -74,7 +74,7 @@ test('E7 a response without a promise (the voter’s record is not durable yet) 
   expect(raft.leaseIndex()).toBe(0);
 });
 
-test('E7 a group of five voters needs two promises', () => {
+test('a group of five voters needs two promises', () => {
   const raft = makeLeader([1, 2, 3, 4, 5], [], OPTIONS);
   raft.allowLeases(true);
   for (const id of [2, 3]) acknowledge(raft, id);
@@ -86,7 +86,7 @@ test('E7 a group of five voters needs two promises', () => {
   expectLeaseUntil(raft, 898);
 });
 
-test('E7 a late response to an older round does not shorten the lease from a newer round', () => {
+test('a late response to an older round does not shorten the lease from a newer round', () => {
   const raft = makeLessor();
   const first = beat(raft);
   raft.noteTime(200);
@@ -96,14 +96,14 @@ test('E7 a late response to an older round does not shorten the lease from a new
   expectLeaseUntil(raft, 1098);
 });
 
-test('E7 losing the leadership ends the lease, even for the replica’s next leadership', () => {
+test('losing the leadership ends the lease, even for the replica’s next leadership', () => {
   const raft = makeLessor();
   promiseFrom(raft, 2, beat(raft));
   raft.step(makeMessage('append_response', { term: 4, reject: true }));
   expect(raft.leaseIndex()).toBe(0);
 });
 
-test('E7 once the transferee was told to campaign there is no lease in this term, whatever answers arrive later', () => {
+test('once the transferee was told to campaign there is no lease in this term, whatever answers arrive later', () => {
   const raft = makeLessor();
   acknowledge(raft, 3);
   const before = beat(raft);
@@ -124,7 +124,7 @@ test('E7 once the transferee was told to campaign there is no lease in this term
   expect([raft.role, raft.leaseIndex()]).toEqual(['leader', 0]);
 });
 
-test('E7 a voter neither votes nor campaigns while its promise lasts', () => {
+test('a voter neither votes nor campaigns while its promise lasts', () => {
   const raft = makeFollower(IDS, [], OPTIONS, { promiseMs: 1000 });
   raft.noteTime(50);
   raft.step(makeMessage('read_round', { promiseMs: 1000, from: 2 }));
@@ -141,7 +141,7 @@ test('E7 a voter neither votes nor campaigns while its promise lasts', () => {
   expect(sent(raft)).toMatchObject([{ type: 'vote_response', term: 2, granted: true }]);
 });
 
-test('E7 after a restart a replica keeps the promise that it may have given before', () => {
+test('after a restart a replica keeps the promise that it may have given before', () => {
   const started = { ...OPTIONS, lease: { ...LEASE, startedAtMs: 5000 } };
   const raft = makeFollower(IDS, [], started, {
     promiseMs: 1000,
@@ -159,7 +159,7 @@ test('E7 after a restart a replica keeps the promise that it may have given befo
   expect(sent(newborn)).toMatchObject([{ type: 'vote_response', granted: true }]);
 });
 
-test('E7 E20 promises do not block a campaign that the leader requested', () => {
+test('promises do not block a campaign that the leader requested', () => {
   const raft = makeFollower(IDS, [], OPTIONS);
   raft.step(makeMessage('read_round', { promiseMs: 1000, from: 2 }));
   settle(raft);
@@ -189,7 +189,7 @@ test('a sole voter grants itself a lease, and after a restart waits until any ea
   expectLeaseUntil(raft, 2000);
 });
 
-test('E7 a promise still applies after the voter learns of a higher term from another message', () => {
+test('a promise still applies after the voter learns of a higher term from another message', () => {
   const voter = makeFollower([1, 2, 3, 4, 5], [], OPTIONS);
   voter.noteTime(5000);
   voter.step(makeMessage('read_round', { promiseMs: 1000, from: 2, term: 1 }));
@@ -203,7 +203,7 @@ test('E7 a promise still applies after the voter learns of a higher term from an
   expect(sent(voter)).toMatchObject([{ type: 'vote_response', to: 3, granted: true }]);
 });
 
-test('E7 a voter that becomes the only one keeps its promise to the leader, which may not know of the change yet', () => {
+test('a voter that becomes the only one keeps its promise to the leader, which may not know of the change yet', () => {
   const cluster = new RaftCluster(makeConfiguration([1, 2]), () => OPTIONS);
   const leader = cluster.raft(2);
   leader.allowLeases(true);

@@ -23,7 +23,7 @@ function makeReadyLeader(options = {}): Raft {
   return raft;
 }
 
-test('E1 before an entry of its own term is committed a leader opens no round and answers no read', () => {
+test('before an entry of its own term is committed a leader opens no round and answers no read', () => {
   const raft = makeLeader();
   raft.readIndex(1);
   expect([raft.leaderReady, raft.hasReady()]).toEqual([false, false]);
@@ -34,7 +34,7 @@ test('E1 before an entry of its own term is committed a leader opens no round an
   expect(outcomes(raft)).toEqual([{ kind: 'confirmed', context: 1, index: 1 }]);
 });
 
-test('E2 waiting reads are bounded: reads above the limit are rejected, and memory use stays flat', () => {
+test('waiting reads are bounded: reads above the limit are rejected, and memory use stays flat', () => {
   const raft = makeLeader(IDS, [], { pendingReadsMax: 10 });
   const results = Array.from({ length: 100_000 }, (_, context) => raft.readIndex(context).kind);
   expect(results.filter((kind) => kind === 'accepted').length).toBe(10);
@@ -44,7 +44,7 @@ test('E2 waiting reads are bounded: reads above the limit are rejected, and memo
   expect(aborted[0]).toEqual({ kind: 'aborted', context: 0, leader: 3 });
 });
 
-test('E3 a late answer to an old round does not confirm a read that came after it', () => {
+test('a late answer to an old round does not confirm a read that came after it', () => {
   const raft = makeReadyLeader();
   raft.readIndex(7);
   settle(raft);
@@ -59,7 +59,7 @@ test('E3 a late answer to an old round does not confirm a read that came after i
   expect(outcomes(raft)).toEqual([{ kind: 'confirmed', context: 7, index: 1 }]);
 });
 
-test('E3 a response from another term, or to a round that was never started, confirms nothing', () => {
+test('a response from another term, or to a round that was never started, confirms nothing', () => {
   const raft = makeReadyLeader();
   raft.readIndex(1);
   settle(raft);
@@ -111,7 +111,7 @@ test('rounds in flight are bounded, and late answers still count', () => {
   expect(confirmed).toEqual(confirmed.map((_, i) => i));
 });
 
-test('E6 E21 a leader that learns of a higher term aborts the waiting reads, and names the new leader if it is known', () => {
+test('a leader that learns of a higher term aborts the waiting reads, and names the new leader if it is known', () => {
   const raft = makeReadyLeader();
   raft.readIndex(1);
   settle(raft);
@@ -126,7 +126,7 @@ test('E6 E21 a leader that learns of a higher term aborts the waiting reads, and
   expect(outcomes(raft)).toEqual([]);
 });
 
-test('E108 a peer with a higher term does not confirm a round, but answers with its term', () => {
+test('a peer with a higher term does not confirm a round, but answers with its term', () => {
   const raft = makeFollower(IDS, [], {}, { hardState: { term: 5, vote: 0, commit: 0 } });
   raft.step(makeMessage('read_round', { term: 4, round: 3 }));
   expect(sent(raft)).toMatchObject([{ type: 'append_response', term: 5, reject: true }]);
@@ -140,7 +140,7 @@ test('a follower rejects the read and names the leader', () => {
   expect(raft.readIndex(1)).toEqual({ kind: 'dropped', reason: 'not_leader', leader: 3 });
 });
 
-test('E4 a sole voter confirms at once, after its first own commit', () => {
+test('a sole voter confirms at once, after its first own commit', () => {
   const raft = makeFollower([1]);
   raft.campaign();
   raft.onPersisted(raft.ready().number);
@@ -153,7 +153,7 @@ test('E4 a sole voter confirms at once, after its first own commit', () => {
 
 const JOINT = makeConfiguration([1, 4, 5], { version: 2, outgoing: [1, 2, 3], autoLeave: true });
 
-test('E9 a membership change cancels open rounds, and the new rounds need both majorities of a joint configuration', () => {
+test('a membership change cancels open rounds, and the new rounds need both majorities of a joint configuration', () => {
   const raft = makeReadyLeader();
   raft.readIndex(1);
   expect(sent(raft)).toMatchObject([{ type: 'read_round', round: 1 }, { round: 1 }]);
@@ -173,7 +173,7 @@ test('E9 a membership change cancels open rounds, and the new rounds need both m
   expect(outcomes(raft)).toEqual([{ kind: 'confirmed', context: 1, index: 1 }]);
 });
 
-test('E9 reads at a leader that leaves the group are aborted, also those of followers', () => {
+test('reads at a leader that leaves the group are aborted, also those of followers', () => {
   const raft = makeReadyLeader();
   raft.readIndex(1);
   settle(raft);
@@ -191,7 +191,7 @@ test('E9 reads at a leader that leaves the group are aborted, also those of foll
   expect(readys.flatMap((ready) => ready.messages).map(({ type }) => type)).not.toContain('read_reply');
 });
 
-test('E9 E7 a lease is invalidated when the configuration changes', () => {
+test('a lease is invalidated when the configuration changes', () => {
   const raft = makeReadyLeader({
     checkQuorum: true,
     lease: { promiseMs: 1000, driftRatio: 0.1, startedAtMs: 0 },

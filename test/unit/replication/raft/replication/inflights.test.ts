@@ -10,7 +10,7 @@ test('the window limits the number of messages', () => {
   expect([window.full, window.count, window.bytes]).toEqual([false, 1, 1]);
 });
 
-test('E33 the window is full at its byte limit and not before; one large message is still accepted', () => {
+test('the window is full at its byte limit and not before; one large message is still accepted', () => {
   const window = new Inflights(100, 10);
   window.add(1, 9);
   expect(window.full).toBe(false);

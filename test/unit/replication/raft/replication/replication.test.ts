@@ -45,7 +45,7 @@ test('all proposals of a turn go in one message per follower', () => {
   expect(raft.hasReady()).toBe(false);
 });
 
-test('E33 messages are filled to the byte limit exactly; a larger entry goes alone', () => {
+test('messages are filled to the byte limit exactly; a larger entry goes alone', () => {
   const size = ENTRY_OVERHEAD_BYTES + 1;
   for (const [appendBytesMax, lengths] of [
     [2 * size, [2, 2, 1]],
@@ -71,7 +71,7 @@ test('replication stops at the window’s limit of messages and of bytes, and co
   }
 });
 
-test('E30 a follower with a full window is probed again after a heartbeat', () => {
+test('a follower with a full window is probed again after a heartbeat', () => {
   const raft = makeSettledLeader({ inflightMessagesMax: 1, appendBytesMax: 1 });
   propose(raft, 'a', 'b');
   settle(raft);
@@ -113,7 +113,7 @@ test('a lost link is probed before anything more is sent', () => {
   expect(appendsTo(2, sent(raft)).length).toBe(0);
 });
 
-test('E28 stale and duplicate responses do not undo progress', () => {
+test('stale and duplicate responses do not undo progress', () => {
   const raft = makeSettledLeader();
   propose(raft, 'a', 'b');
   settle(raft);
@@ -126,7 +126,7 @@ test('E28 stale and duplicate responses do not undo progress', () => {
   expect(raft.status()).toEqual(before);
 });
 
-test('E28 a stale append that ends below the commit index is acknowledged up to that index, and truncates nothing', () => {
+test('a stale append that ends below the commit index is acknowledged up to that index, and truncates nothing', () => {
   const raft = makeFollower(
     IDS,
     makeEntries([1, 1, 1, 1]),
@@ -146,7 +146,7 @@ test('a commit index beyond the log is impossible, and has no effect', () => {
   expect([raft.commit, raft.leader]).toEqual([0, 0]);
 });
 
-test('E31 uncommitted bytes are bounded; one entry is always accepted, and commits free capacity', () => {
+test('uncommitted bytes are bounded; one entry is always accepted, and commits free capacity', () => {
   const raft = makeSettledLeader({ uncommittedBytesMax: 100 });
   expect(raft.propose(new Uint8Array(500)).kind).toBe('appended');
   expect(raft.propose(new Uint8Array(1))).toMatchObject({ kind: 'dropped', reason: 'overloaded' });
@@ -161,7 +161,7 @@ test('E31 uncommitted bytes are bounded; one entry is always accepted, and commi
   ]);
 });
 
-test('E31 a new leader counts inherited entries, so successive leaders cannot grow the log without bound', () => {
+test('a new leader counts inherited entries, so successive leaders cannot grow the log without bound', () => {
   const raft = makeFollower(IDS, [], { uncommittedBytesMax: 100 });
   raft.step(makeMessage('append', { entries: [makeEntry(1, 1, 'x'.repeat(90))] }));
   settle(raft);
@@ -172,7 +172,7 @@ test('E31 a new leader counts inherited entries, so successive leaders cannot gr
   expect(raft.propose(new Uint8Array(1))).toMatchObject({ kind: 'dropped', reason: 'overloaded' });
 });
 
-test('E34 a rejected proposal changes nothing', () => {
+test('a rejected proposal changes nothing', () => {
   const follower = makeFollower(IDS, [], {}, { hardState: { term: 1, vote: 0, commit: 0 } });
   const leader = makeSettledLeader({ uncommittedBytesMax: 1, pendingReadsMax: 1 });
   propose(leader, 'x');
@@ -190,7 +190,7 @@ test('E34 a rejected proposal changes nothing', () => {
   }
 });
 
-test('E27 a proposal is identified by index and term: an entry that replaces it has another term', () => {
+test('a proposal is identified by index and term: an entry that replaces it has another term', () => {
   const raft = makeSettledLeader();
   const mine = raft.propose(encodeUtf8('mine'));
   expect(mine).toEqual({ kind: 'appended', index: 2, term: 1 });

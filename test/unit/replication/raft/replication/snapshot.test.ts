@@ -106,7 +106,7 @@ test('an installed snapshot replaces log and applied state, and is acknowledged 
   expect(raft.ready().committed).toMatchObject([{ index: 10 }]);
 });
 
-test('E52 handles two snapshots in quick succession, one at the end of the log, and one behind the pending one', () => {
+test('handles two snapshots in quick succession, one at the end of the log, and one behind the pending one', () => {
   const raft = makeFollower(IDS, makeEntries([1, 1]));
   raft.step(makeMessage('snapshot', { term: 3, snapshot: makeSnapshot(9, 2) }));
   raft.step(makeMessage('snapshot', { term: 3, snapshot: makeSnapshot(12, 3) }));
@@ -122,7 +122,7 @@ test('E52 handles two snapshots in quick succession, one at the end of the log, 
   expect(same.status()).toMatchObject({ lastIndex: 2, commit: 2, firstIndex: 1 });
 });
 
-test('E25 a write that was in flight when a snapshot replaced the log confirms only the committed part', () => {
+test('a write that was in flight when a snapshot replaced the log confirms only the committed part', () => {
   const raft = makeFollower();
   raft.step(makeMessage('append', { entries: makeEntries([1, 1, 1, 1, 1, 1, 1, 1, 1]), commit: 1 }));
   const before = raft.ready();
@@ -148,7 +148,7 @@ test('a snapshot from before its sender joined is accepted once the sender is kn
   expect(raft.lastIndex).toBe(9);
 });
 
-test('E53 an older snapshot is ignored, and acknowledged entries after it are kept', () => {
+test('an older snapshot is ignored, and acknowledged entries after it are kept', () => {
   const raft = makeFollower(
     IDS,
     makeEntries([1, 1, 1, 1]),
@@ -178,7 +178,7 @@ test('it does no harm if entries are reported as applied after a later snapshot 
   expect(raft.status().applied).toBe(9);
 });
 
-test('E55 a follower that needs compacted entries catches up from a snapshot and the log while writes continue', () => {
+test('a follower that needs compacted entries catches up from a snapshot and the log while writes continue', () => {
   const cluster = new RaftCluster(makeConfiguration(IDS));
   cluster.raft(1).campaign();
   cluster.settle();

@@ -63,7 +63,7 @@ function estimate({ kv }: KvDriver, request: Uint8Array): Amounts {
 const GROWING = DATA_COMMAND_LIST.filter(({ isWrite, definition }) => isWrite && definition?.growth !== null);
 
 test.each(GROWING.map((command) => [command.name, command] as const))(
-  'E445 the estimate of %s is an upper bound, and close to its real growth',
+  'the estimate of %s is an upper bound, and close to its real growth',
   (_, command) => {
     const problems: string[] = [];
     const examples = EXAMPLES.filter((example) => example.command === command && example.succeeds);

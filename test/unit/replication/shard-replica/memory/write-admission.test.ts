@@ -136,7 +136,7 @@ describe('a shard with free memory', () => {
 });
 
 describe('a shard at its budget', () => {
-  it('E92 evicts in the same entry, before the write that needs the memory', () => {
+  it('evicts in the same entry, before the write that needs the memory', () => {
     const shard = new Shard(10 * ITEM_BYTES);
     shard.fill(10);
     const before = shard.ops().length;
@@ -148,7 +148,7 @@ describe('a shard at its budget', () => {
     expect(shard.t.host.metrics.evicted('memory').value).toBe(1);
   });
 
-  it('E455 finds the one evictable key among many others, in steps, while the write waits', () => {
+  it('finds the one evictable key among many others, in steps, while the write waits', () => {
     const shard = new Shard(1 << 30, 'volatile-lru');
     const pairs = (from: number): string[] => Array.from({ length: 2000 }, (_, i) => `${from + i}`);
     for (let i = 0; i < 100; i++) {
@@ -169,7 +169,7 @@ describe('a shard at its budget', () => {
     expect(shard.t.kv.itemCount).toBe(100_001);
   });
 
-  it('E193 proposes a script at once if nothing can be evicted, since it may drain a queue', () => {
+  it('proposes a script at once if nothing can be evicted, since it may drain a queue', () => {
     const shard = new Shard(10 * ITEM_BYTES, 'volatile-lru');
     shard.fill(10);
     const before = shard.ops().length;
@@ -337,7 +337,7 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(['3: ok']);
   });
 
-  it('E429 fails immediately if nothing can be evicted, unless a write ahead of it may free memory', () => {
+  it('fails immediately if nothing can be evicted, unless a write ahead of it may free memory', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'volatile-lru');
     shard.fill(2);
     shard.set(1, 'zz');
@@ -350,7 +350,7 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(['2: 1', '3: ok', '4: rejected OUT_OF_MEMORY']);
   });
 
-  it('E340 waits for a larger budget while the node has spare memory, unless it only replaces a value', () => {
+  it('waits for a larger budget while the node has spare memory, unless it only replaces a value', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
     shard.expectMemory({ spare: 'freeable' });
     shard.fill(2);
@@ -369,7 +369,7 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(['4: rejected OUT_OF_MEMORY']);
   });
 
-  it('E340 wakes a quiesced group, so that the wait ends', () => {
+  it('wakes a quiesced group, so that the wait ends', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none', 0, [1], 20);
     shard.expectMemory({ spare: 'freeable' });
     shard.fill(2);
@@ -383,7 +383,7 @@ describe('a write that does not fit', () => {
   it.each([
     [0, []],
     [1e6, ['1: ok']],
-  ])('E444 evicts a very large key only if it is worth less than the spare memory’s %d', (value, told) => {
+  ])('evicts a very large key only if it is worth less than the spare memory’s %d', (value, told) => {
     const shard = new Shard(10 * ITEM_BYTES);
     shard.expectMemory({ spare: 'freeable', spareValue: value });
     shard.set(0, 'aa', 'v'.repeat(950));
@@ -394,7 +394,7 @@ describe('a write that does not fit', () => {
     expect(shard.told()).toEqual(told);
   });
 
-  it('E439 counts what it has evicted, because the shard asks for that much memory', () => {
+  it('counts what it has evicted, because the shard asks for that much memory', () => {
     const shard = new Shard(2 * ITEM_BYTES);
     shard.fill(2);
     shard.set(1, 'zz');
@@ -402,7 +402,7 @@ describe('a write that does not fit', () => {
     expect(shard.t.replica.admission.report.evicted).toEqual({ bytes: ITEM_BYTES, items: 1 });
   });
 
-  it('E342 evicts during a restore or an import only once the budget has failed to grow', () => {
+  it('evicts during a restore or an import only once the budget has failed to grow', () => {
     const shard = new Shard(2 * ITEM_BYTES);
     shard.expectMemory({ spare: 'freeable', isLoading: true });
     shard.fill(2);
@@ -554,7 +554,7 @@ describe('another client’s command that needs no memory', () => {
     expect(shard.t.replica.hasClientWork).toBe(false);
   });
 
-  it('E427 passes as soon as its own client has no write waiting', () => {
+  it('passes as soon as its own client has no write waiting', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none');
     shard.expectMemory({ spare: 'freeable' });
     shard.fill(2);
@@ -569,7 +569,7 @@ describe('another client’s command that needs no memory', () => {
     expect(shard.told().slice(1)).toEqual(['1: ok', `3: "${VALUE}"`]);
   });
 
-  it('E428 may be an overwrite, until overwrites are all that keeps the waiting write out', () => {
+  it('may be an overwrite, until overwrites are all that keeps the waiting write out', () => {
     const shard = new Shard(2 * ITEM_BYTES, 'none', 0, [1, 2, 3]);
     shard.expectMemory({ spare: 'freeable' });
     shard.fill(2);
@@ -811,7 +811,7 @@ describe('real growth', () => {
       ['a transaction', [cmd.transaction(SETBITS)]],
       ['BITOP', [call('bitop', 'not', 'bitmap', 'bitmap')]],
       ['COPY', [call('copy', 'bitmap', 'second', 'replace')]],
-    ])('E446 %s in place evicts nothing, and does not wait', (_, commands) => {
+    ])('%s in place evicts nothing, and does not wait', (_, commands) => {
       const shard = fullShard(
         policy,
         bitmap(),
@@ -822,7 +822,7 @@ describe('real growth', () => {
       expect([drain(shard), evicted(shard)]).toEqual([[], 0]);
     });
 
-    it('E447 writes that may add nothing wait for those in flight', () => {
+    it('writes that may add nothing wait for those in flight', () => {
       const value = 'v'.repeat(2000);
       const shard = fullShard(policy, call('hset', 'hash', 'field', value));
       if (policy === 'none') shard.budget(BUDGET + SLACK);
@@ -849,7 +849,7 @@ describe('real growth', () => {
     expect(shard.t.kv.charge).toBeGreaterThan(BUDGET - SLACK - 1000);
   });
 
-  describe('E465 a large write', () => {
+  describe('a large write', () => {
     const HUGE = 'h'.repeat(200_000);
     const shardWithKeys = (): Shard =>
       fullShard('volatile-lru', setCommand('s', 'v'), call('hset', 'hash', 'field', HUGE));
@@ -919,7 +919,7 @@ describe('real growth', () => {
     });
   });
 
-  it('E447 small writes to a key of another type are unsure', () => {
+  it('small writes to a key of another type are unsure', () => {
     const shard = fullShard('volatile-lru', setCommand('s', 'v'));
     submit(
       shard,
@@ -947,7 +947,7 @@ describe('real growth', () => {
     expect([drain(shard), shard.t.kv.itemCount]).toEqual([[], 256]);
   });
 
-  it('E448 keeps the memory of a value that is deleted ahead of a write in place', () => {
+  it('keeps the memory of a value that is deleted ahead of a write in place', () => {
     const shard = fullShard('none', bitmap());
     submit(shard, [delCommand('bitmap')]);
     const deletedAt = shard.t.replica.raft.lastIndex;
@@ -962,14 +962,14 @@ describe('real growth', () => {
   it.each([
     ['renamed', [call('rename', 'bitmap', 'b'), bitmap()]],
     ['renamed in its transaction', [cmd.transaction([call('rename', 'bitmap', 'b'), bitmap()])]],
-  ])('E448 does not count on a value that is %s first', (_, commands) => {
+  ])('does not count on a value that is %s first', (_, commands) => {
     const shard = fullShard('volatile-lru', bitmap());
     submit(shard, commands);
     expect(drain(shard)).toEqual([]);
     expect(evicted(shard)).toBeGreaterThanOrEqual(BITMAP_BYTES / 1000);
   });
 
-  it('E448 does not count on a value that is evicted first', () => {
+  it('does not count on a value that is evicted first', () => {
     const shard = new Shard(BUDGET, 'volatile-lru', 0, [1, 2, 3]);
     submit(shard, [bitmap(), call('expire', 'bitmap', 9999), setCommand('rest', 'v'.repeat(790_000))]);
     drain(shard);
@@ -977,20 +977,20 @@ describe('real growth', () => {
     expect(drain(shard)).toEqual(['1: rejected OUT_OF_MEMORY']);
   });
 
-  it('E449 evicts nothing for a write that is larger than all evictable keys', () => {
+  it('evicts nothing for a write that is larger than all evictable keys', () => {
     const shard = fullShard('volatile-lru', setCommand('kept', 'v'.repeat(BUDGET - BITMAP_BYTES + 5000)));
     submit(shard, [bitmap()]);
     expect([drain(shard), evicted(shard)]).toEqual([['1: rejected OUT_OF_MEMORY'], 0]);
   });
 
-  it('E449 evicts nothing for a write that is larger than its prefix’s limit', () => {
+  it('evicts nothing for a write that is larger than its prefix’s limit', () => {
     const shard = fullShard('volatile-lru', setRules(1, { bit: { bytesMax: BITMAP_BYTES / 2 } }));
     submit(shard, [bitmap()]);
     shard.settle();
     expect([shard.told(), evicted(shard)]).toEqual([[`1: error ${KvError.prefixFull}`], 0]);
   });
 
-  it('E448 stays within the budget, and answers every write, in any order of changes to a few keys', () => {
+  it('stays within the budget, and answers every write, in any order of changes to a few keys', () => {
     const random = new Prng(1);
     const shard = new Shard(100_000, 'none', 0, [1, 2, 3]);
     const { t } = shard;

@@ -70,7 +70,7 @@ function load(world: StorageWorld, store: CheckpointStore) {
 }
 
 describe('a corrupt or wrong checkpoint file', () => {
-  it('E58 C3 C4 is rejected with an error code, a log line and a metric if any section boundary is corrupt', () => {
+  it('C3 C4 is rejected with an error code, a log line and a metric if any section boundary is corrupt', () => {
     const { world, store } = openNode();
     const file = makeFile(world, store);
     expect(load(world, store)).toEqual({ pushed: 4, finished: 1, dropped: 0, code: 'loaded' });
@@ -94,7 +94,7 @@ describe('a corrupt or wrong checkpoint file', () => {
     expect(load(world, store).code).toBe('loaded');
   });
 
-  it('C5 E66 is rejected with an error code if it is missing or has another shard, index or term', () => {
+  it('C5 is rejected with an error code if it is missing or has another shard, index or term', () => {
     for (const meta of [
       { ...META, group: 4 },
       { ...META, index: 99 },
@@ -132,7 +132,7 @@ describe('a corrupt or wrong checkpoint file', () => {
     expect(world.counter('snapshots_failed_total')).toBe(1);
   });
 
-  it('E54 a frame that decompresses to more than its stated length takes no more memory than stated', () => {
+  it('a frame that decompresses to more than its stated length takes no more memory than stated', () => {
     const { world, store } = openNode();
     const { header } = dissect(makeFile(world, store));
     // 48 blocks of 1 MiB, each of which is small in the file.

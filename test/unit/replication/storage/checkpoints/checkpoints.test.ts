@@ -257,7 +257,7 @@ describe('checkpoints', () => {
     expect(world.disk.names(PLACE)).toEqual([]);
   });
 
-  it('C1 E50 after a kill or power loss at any point of the write, the new checkpoint is complete or absent', () => {
+  it('C1 after a kill or power loss at any point of the write, the new checkpoint is complete or absent', () => {
     let present = 0;
     for (let seed = 1; seed <= 60; seed++) {
       const { world, store } = openNode(seed);
@@ -280,7 +280,7 @@ describe('checkpoints', () => {
     expect(present).toBeLessThan(60);
   });
 
-  it('C2 E68 after a power loss that follows the write’s callback, the checkpoint is complete', () => {
+  it('C2 after a power loss that follows the write’s callback, the checkpoint is complete', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const { world, store } = openNode(seed);
       const pointer = write(world, store, makeMeta(), makeChunks(4));
@@ -289,7 +289,7 @@ describe('checkpoints', () => {
     }
   });
 
-  it('C3 E58 any flipped bit is found before the load finishes; the older checkpoint still loads', () => {
+  it('C3 any flipped bit is found before the load finishes; the older checkpoint still loads', () => {
     const { world, store } = openNode();
     const older = write(world, store, makeMeta(50), makeChunks(2, 5));
     const probe = new StorageWorld();
@@ -333,7 +333,7 @@ describe('checkpoints', () => {
     }
   });
 
-  it('C5 E66 another group’s file under this group’s name is rejected', () => {
+  it('C5 another group’s file under this group’s name is rejected', () => {
     const { world, store } = openNode();
     const pointer = write(world, store, { ...makeMeta(), group: 9 }, makeChunks(1));
     const files = world.disk.files(world.owner);
@@ -393,7 +393,7 @@ describe('checkpoints', () => {
     expect(load(far, far.checkpoints(), received).loader.chunks).toEqual(chunks);
   });
 
-  it('C7 E54 lost, repeated, reordered, corrupt or excess chunks are rejected, and no file gets its final name', () => {
+  it('C7 lost, repeated, reordered, corrupt or excess chunks are rejected, and no file gets its final name', () => {
     const { world, store } = openNode();
     const pointer = write(world, store, makeMeta(), makeChunks(3));
     const stream = streamOf(world, store, pointer);
@@ -460,7 +460,7 @@ describe('checkpoints', () => {
     expect(far.disk.names(PLACE)).toEqual([]);
   });
 
-  it('C10 E84 all files of a removed replica are deleted, also one that was still being written or checked', () => {
+  it('C10 all files of a removed replica are deleted, also one that was still being written or checked', () => {
     const { world, store } = openNode();
     const removeAll = (): void => {
       world.do((done) => store.removeAll(GROUP, done));
@@ -481,7 +481,7 @@ describe('checkpoints', () => {
     expect(far.disk.names(PLACE)).toEqual([]);
   });
 
-  it('C9 E59 an interrupted transfer continues after the last complete frame, even after a crash', () => {
+  it('C9 an interrupted transfer continues after the last complete frame, even after a crash', () => {
     const { world, store } = openNode();
     const chunks = makeChunks(12);
     const stream = streamOf(world, store, write(world, store, makeMeta(), chunks));
@@ -517,7 +517,7 @@ describe('checkpoints', () => {
     expect(resumed).toBeGreaterThan(15);
   });
 
-  it('C9 E54 a transfer resumes before corrupt bytes, not after them', () => {
+  it('C9 a transfer resumes before corrupt bytes, not after them', () => {
     const { world, store } = openNode();
     const stream = streamOf(world, store, write(world, store, makeMeta(), makeChunks(8)));
     const whole = bytesOf(world, stream);
@@ -537,7 +537,7 @@ describe('checkpoints', () => {
     }
   });
 
-  it('C10 E59 of interrupted transfers the newest one per group is kept, for a limited time', () => {
+  it('C10 of interrupted transfers the newest one per group is kept, for a limited time', () => {
     const { world, store } = openNode();
     const stream = streamOf(world, store, write(world, store, makeMeta(), makeChunks(4)));
     const whole = bytesOf(world, stream);
@@ -601,7 +601,7 @@ describe('checkpoints', () => {
     expect(outcomes[1]).toBeGreaterThan(1000);
   });
 
-  it('C8 E59 files that are left by a crash during a transfer are pruned, files in use are not', () => {
+  it('C8 files that are left by a crash during a transfer are pruned, files in use are not', () => {
     const { world, store } = openNode();
     const [a, b, c] = [50, 60, 70].map((index) => write(world, store, makeMeta(index), makeChunks(1)));
     const stream = streamOf(world, store, a as CheckpointPointer);

@@ -22,7 +22,7 @@ const pieceCount = (world: StorageWorld): number =>
 const shown = ({ index, term, data }: Entry): string =>
   `${index}/${term}: ${data.length} bytes, CRC ${crc32(data)}`;
 
-it('E114 a turn encodes less than one MiB of an entry, and the entry comes back whole', () => {
+it('a turn encodes less than one MiB of an entry, and the entry comes back whole', () => {
   const world = new StorageWorld();
   const log = makeNode(world, 2, 2);
   const entries = [largeEntry(3, 8 * MIB + 1), makeEntry(4), largeEntry(5, MIB)];
@@ -47,7 +47,7 @@ it('E114 a turn encodes less than one MiB of an entry, and the entry comes back 
   expect(fetchAll(world, again, 1, 3, 6).map(shown)).toEqual(entries.map(shown));
 });
 
-it('E114 a large entry is written and read a few MiB at a time, and the writes count as progress', () => {
+it('a large entry is written and read a few MiB at a time, and the writes count as progress', () => {
   const world = new StorageWorld();
   const log = makeNode(world, 2, 2);
   const entry = largeEntry(3, 13 * MIB);

@@ -107,7 +107,7 @@ describe('the log over LevelDB', () => {
     await close(log);
   });
 
-  it('E62 a bit is flipped in the middle of the state’s log file: suspect, even after one more restart', async () => {
+  it('a bit is flipped in the middle of the state’s log file: suspect, even after one more restart', async () => {
     const directory = await makeLog();
     flip(filesOf(`${directory}/log/state`, /\.log$/)[0] as string);
     for (let i = 0; i < 2; i++) {
@@ -118,7 +118,7 @@ describe('the log over LevelDB', () => {
     }
   });
 
-  it('E62 a bit is flipped in an entry of a generation: suspect', async () => {
+  it('a bit is flipped in an entry of a generation: suspect', async () => {
     const directory = await makeLog();
     const files = filesOf(`${directory}/log/entries-000001`, /\.(log|ldb)$/);
     for (const file of files) if (readFileSync(file).includes('entry 5 ')) flip(file, 'entry 5 ');
@@ -127,7 +127,7 @@ describe('the log over LevelDB', () => {
     await close(log);
   });
 
-  it('E61 the last batch is corrupt although it was acknowledged: suspect', async () => {
+  it('the last batch is corrupt although it was acknowledged: suspect', async () => {
     const directory = await makeLog();
     flip(`${directory}/log/journal`, 'entry 100 ');
     const log = await open(directory);
@@ -135,7 +135,7 @@ describe('the log over LevelDB', () => {
     await close(log);
   });
 
-  it('E67 opening the directory a second time fails with an error code', async () => {
+  it('opening the directory a second time fails with an error code', async () => {
     const directory = join(root, String(++directories));
     const log = await open(directory);
     await expect(open(directory)).rejects.toMatchObject({ code: 'LOCKED' });
@@ -143,7 +143,7 @@ describe('the log over LevelDB', () => {
   });
 });
 
-describe('E269 damage to a LevelDB file', () => {
+describe('damage to a LevelDB file', () => {
   const HARMS: Record<string, (file: string) => void> = {
     missing: (file) => rmSync(file),
     empty: (file) => truncateSync(file, 0),
@@ -204,7 +204,7 @@ describe('E269 damage to a LevelDB file', () => {
   );
 
   it.for(['state', 'entries-000001'])(
-    'E270 a log file in %s can’t be opened: the start fails, and nothing is lost',
+    'a log file in %s can’t be opened: the start fails, and nothing is lost',
     async (store, context) => {
       skipWithout("Linux's build of LevelDB", context);
       const directory = await makeLog();

@@ -30,7 +30,7 @@ function kindsOf(world: StorageWorld, group: number): number[] {
 const WATERMARK_SYNC_MS = 600;
 
 describe('log store', () => {
-  it('E41 E84 a removed replica leaves only a tombstone, which blocks its id', () => {
+  it('a removed replica leaves only a tombstone, which blocks its id', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 2, 400);
     const replica = 11;
@@ -52,7 +52,7 @@ describe('log store', () => {
     expect(groupOf(world.reopen(), 1)).toMatchObject({ replica: replica + 1, lastIndex: 0, suspect: null });
   });
 
-  it('E84 after a crash before the next drain the replica stays removed, and the next start deletes its entries', () => {
+  it('after a crash before the next drain the replica stays removed, and the next start deletes its entries', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 2, 3000);
     log.removeGroup(1);
@@ -170,7 +170,7 @@ describe('log store', () => {
     }
   });
 
-  it('E102 a second write never overtakes the first: flush asserts that none is in flight', () => {
+  it('a second write never overtakes the first: flush asserts that none is in flight', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 1);
     log.append(1, [makeEntry(2)]);
@@ -282,7 +282,7 @@ describe('log store', () => {
     expect(groupOf(world.reopen(), 1).checkpoints).toEqual([checkpoint(8), checkpoint(4)]);
   });
 
-  it('E64 an error is final: every later flush fails, nothing is retried', () => {
+  it('an error is final: every later flush fails, nothing is retried', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 1);
     world.disk.failNext('store', 'EIO');
@@ -294,24 +294,21 @@ describe('log store', () => {
     expect(world.disk.storeWrites).toBe(writes);
   });
 
-  it.each(['file', 'sync'] as const)(
-    'E64 if the %s of the watermark fails, the next flush fails',
-    (target) => {
-      const world = new StorageWorld();
-      const log = makeNode(world, 1, 1);
-      world.settle();
-      world.disk.failNext(target, 'EIO');
-      log.append(1, [makeEntry(2)]);
-      world.flush(log);
-      for (const endMs = world.loop.now() + WATERMARK_SYNC_MS; world.loop.step(endMs);) {
-        /* the write of the watermark, and its fsync some time later */
-      }
-      log.append(1, [makeEntry(3)]);
-      expect(world.outcome<void>((done) => log.flush((e) => done(e))).error?.code).toBe('EIO');
-    },
-  );
+  it.each(['file', 'sync'] as const)('if the %s of the watermark fails, the next flush fails', (target) => {
+    const world = new StorageWorld();
+    const log = makeNode(world, 1, 1);
+    world.settle();
+    world.disk.failNext(target, 'EIO');
+    log.append(1, [makeEntry(2)]);
+    world.flush(log);
+    for (const endMs = world.loop.now() + WATERMARK_SYNC_MS; world.loop.step(endMs);) {
+      /* the write of the watermark, and its fsync some time later */
+    }
+    log.append(1, [makeEntry(3)]);
+    expect(world.outcome<void>((done) => log.flush((e) => done(e))).error?.code).toBe('EIO');
+  });
 
-  it('E64 a rejected flush counts as a write in flight until its callback has run', () => {
+  it('a rejected flush counts as a write in flight until its callback has run', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 1);
     world.disk.failNext('store', 'EIO');
@@ -326,7 +323,7 @@ describe('log store', () => {
     expect([log.writing, told]).toEqual([false, true]);
   });
 
-  it('E65 a slow fsync delays nothing but the flush', () => {
+  it('a slow fsync delays nothing but the flush', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 1);
     world.disk.slowFactor = 20_000;
@@ -347,7 +344,7 @@ describe('log store', () => {
     expect(flushed).toBe(true);
   });
 
-  it('E63 a full disk is named in the error, nothing is acknowledged, and a restart recovers', () => {
+  it('a full disk is named in the error, nothing is acknowledged, and a restart recovers', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 3);
     world.disk.failNext('store', 'ENOSPC');
@@ -429,7 +426,7 @@ describe('log store', () => {
     }
   });
 
-  it('E64 a failed drain fails the next flush, and loses nothing', () => {
+  it('a failed drain fails the next flush, and loses nothing', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 5);
     world.disk.failNext('store', 'EIO');

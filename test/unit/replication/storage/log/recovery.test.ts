@@ -102,7 +102,7 @@ describe('recovery outcomes', () => {
     }
   });
 
-  it('R1 E170 a creation that was interrupted lost nothing, so the node may still bootstrap a cluster', () => {
+  it('R1 a creation that was interrupted lost nothing, so the node may still bootstrap a cluster', () => {
     for (let seed = 1; seed <= 60; seed++) {
       const world = new StorageWorld(seed);
       world.startOpen(() => undefined);
@@ -113,7 +113,7 @@ describe('recovery outcomes', () => {
     }
   });
 
-  it('R7 E167 the loss of a batch covered by a synced watermark is detected at the next start, however soon the process exited', () => {
+  it('R7 the loss of a batch covered by a synced watermark is detected at the next start, however soon the process exited', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 1);
     world.do((done) => log.syncWatermark(done));
@@ -125,7 +125,7 @@ describe('recovery outcomes', () => {
     expect(again.mayHaveLost(1, 11)).toBe(true);
   });
 
-  it('R2 R3 E61 power lost before the fsync returned: the batch is complete or absent, no replica is suspect', () => {
+  it('R2 R3 power lost before the fsync returned: the batch is complete or absent, no replica is suspect', () => {
     let present = 0;
     for (let seed = 1; seed <= 40; seed++) {
       const world = new StorageWorld(seed);
@@ -144,7 +144,7 @@ describe('recovery outcomes', () => {
     expect(present).toBeLessThan(40);
   });
 
-  it('R4 E60 power lost right after the fsync returned, watermark behind: nothing is lost, no replica is suspect', () => {
+  it('R4 power lost right after the fsync returned, watermark behind: nothing is lost, no replica is suspect', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const world = new StorageWorld(seed);
       makeBusyNode(world, 5);
@@ -168,7 +168,7 @@ describe('recovery outcomes', () => {
     }
   });
 
-  it('R6 E62 a batch in the middle of the journal is corrupt: every replica on the node is suspect', () => {
+  it('R6 a batch in the middle of the journal is corrupt: every replica on the node is suspect', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 30);
     world.settle();
@@ -207,7 +207,7 @@ describe('recovery outcomes', () => {
     },
   );
 
-  it('R6 E42 once batches are missing, any group may have had a replica here, so each group’s first new replica is rejected', () => {
+  it('R6 once batches are missing, any group may have had a replica here, so each group’s first new replica is rejected', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 30);
     world.settle();
@@ -224,7 +224,7 @@ describe('recovery outcomes', () => {
     ]);
   });
 
-  it('R7 E61 the end of the log is gone although its fsync had returned: every replica is suspect', () => {
+  it('R7 the end of the log is gone although its fsync had returned: every replica is suspect', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 30);
     world.settle();
@@ -233,7 +233,7 @@ describe('recovery outcomes', () => {
     expect(suspects(again)).toEqual(Array(2).fill(lossOf(32, 32)));
   });
 
-  it('R8 E62 the corrupt batch contained only a vote: every replica is suspect', () => {
+  it('R8 the corrupt batch contained only a vote: every replica is suspect', () => {
     const world = new StorageWorld();
     const log = makeBusyNode(world, 5);
     log.saveHardState(1, { term: 2, vote: 3, commit: 5 });
@@ -313,7 +313,7 @@ describe('recovery outcomes', () => {
     });
   });
 
-  it('E7 the promise record survives a restart and a reload, and its replica is suspect if it is corrupt', () => {
+  it('the promise record survives a restart and a reload, and its replica is suspect if it is corrupt', () => {
     const world = new StorageWorld();
     const first = makeNode(world, 2, 3);
     first.savePromise(1, 1000);
@@ -412,7 +412,7 @@ describe('recovery outcomes', () => {
     ]);
   });
 
-  it('E146 a stored term that no election can have reached: suspect, and it starts in the term of its log', () => {
+  it('a stored term that no election can have reached: suspect, and it starts in the term of its log', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 2, 9);
     log.saveHardState(1, { term: 2 ** 53 - 1, vote: 3, commit: 9 });
@@ -426,7 +426,7 @@ describe('recovery outcomes', () => {
     expect(suspects(world.reopen('kill'))[0]).toContain('is implausibly far ahead');
   });
 
-  it('R14 E58 no checkpoint reaches the truncation point: suspect, but not if only one of two pointers is corrupt', () => {
+  it('R14 no checkpoint reaches the truncation point: suspect, but not if only one of two pointers is corrupt', () => {
     const world = new StorageWorld();
     const log = makeNode(world, 1, 9);
     log.saveCheckpoint(1, { index: 4, term: 1, file: '4-1.ckpt' });
@@ -527,7 +527,7 @@ describe('recovery outcomes', () => {
     expect(world.openOutcome().error?.code).toBe('UNKNOWN_FORMAT');
   });
 
-  it('R19 E103 a suspect replica stays suspect over restarts; a fresh replica in its place is not', () => {
+  it('R19 a suspect replica stays suspect over restarts; a fresh replica in its place is not', () => {
     const world = new StorageWorld();
     makeBusyNode(world, 12);
     world.settle();
@@ -606,7 +606,7 @@ describe('recovery outcomes', () => {
     expect(() => again.createGroup(1, 11, CONFIGURATION)).toThrow(/cannot be recreated/);
   });
 
-  it('R23 E62 a record with a corrupt key could belong to any replica, so every replica is suspect, once', () => {
+  it('R23 a record with a corrupt key could belong to any replica, so every replica is suspect, once', () => {
     for (const byte of [3, 4, 12]) {
       const world = new StorageWorld();
       makeNode(world, 3, 3);
@@ -630,7 +630,7 @@ describe('recovery outcomes', () => {
     }
   });
 
-  it('R24 E62 a corrupt tombstone, or a record with an unreadable key, is rejected with an error code', () => {
+  it('R24 a corrupt tombstone, or a record with an unreadable key, is rejected with an error code', () => {
     const damage: ((batch: StoreBatch) => void)[] = [
       (batch) => {
         const writer = new RecordWriter(crc32);
@@ -699,7 +699,7 @@ describe('recovery outcomes', () => {
     expect(groupOf(world.reopen('kill'), 1).lastIndex).toBe(4);
   });
 
-  it('E104 repeated power loss under load: no replica is suspect, nothing acknowledged is missing', () => {
+  it('repeated power loss under load: no replica is suspect, nothing acknowledged is missing', () => {
     for (let seed = 1; seed <= 25; seed++) {
       const world = new StorageWorld(seed);
       let log = makeNode(world, 3, 1);
@@ -728,7 +728,7 @@ describe('recovery outcomes', () => {
     }
   });
 
-  it('E66 one group’s entries under another group’s key count as corruption, never as that group’s log', () => {
+  it('one group’s entries under another group’s key count as corruption, never as that group’s log', () => {
     const world = new StorageWorld();
     const { generation } = makeDrainedNode(world);
     const [first, second] = world.disk.storeRecords(generation) as [StoreRecord, StoreRecord];
@@ -736,7 +736,7 @@ describe('recovery outcomes', () => {
     expect(suspects(world.open())).toEqual([null, 'log entry 1 is missing or corrupt']);
   });
 
-  it('E67 two processes on one directory: the second one stops at once', () => {
+  it('two processes on one directory: the second one stops at once', () => {
     const world = new StorageWorld();
     makeNode(world, 1, 1);
     const first = world.owner;

@@ -25,7 +25,7 @@ const SUCCESSOR: Successor = {
   ],
 };
 
-test('E124 the successor has the whole log as committed, even after a restart', () => {
+test('the successor has the whole log as committed, even after a restart', () => {
   const world = new StorageWorld();
   const log = makeNode(world, 2, 5);
   log.append(1, [makeEntry(6, 3)]);
@@ -47,7 +47,7 @@ test('E124 the successor has the whole log as committed, even after a restart', 
   expect(fetchAll(world, again, 1, 6, 7).map(textOf)).toEqual(['entry 6']);
 });
 
-test('E124 a crash before it is durable leaves the replica as it was', () => {
+test('a crash before it is durable leaves the replica as it was', () => {
   const world = new StorageWorld();
   const log = makeNode(world, 1, 5);
   log.succeed(1, SUCCESSOR);

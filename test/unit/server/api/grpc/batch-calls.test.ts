@@ -148,7 +148,7 @@ describe('batches', () => {
     expect(harness.gateway.submitted).toBe(0);
   });
 
-  it('E99 a canceled batch leaves nothing behind', () => {
+  it('a canceled batch leaves nothing behind', () => {
     const harness = new GrpcHarness();
     let replies = 0;
     const cancel = harness.handler.unary(

@@ -328,7 +328,7 @@ describe('a stream', () => {
     expect(fates).toEqual([expected[0] ?? 'requeued']);
   });
 
-  it('E305 takes no more elements while too many are unconfirmed, but runs other writes', () => {
+  it('takes no more elements while too many are unconfirmed, but runs other writes', () => {
     const h = new Harness({ outputBytesMax: 64 * 1024 });
     const stream = h.open();
     h.ask(stream, ['BLPOP q 0', 'BLPOP other 0'], { confirmsPops: true });

@@ -383,7 +383,7 @@ describe('in a session', () => {
   });
 });
 
-it('E281 sends the reply to a write even if it exceeds the message size limit', () => {
+it('sends the reply to a write even if it exceeds the message size limit', () => {
   const harness = new GrpcHarness({ grpcMessageBytesMax: 4096 });
   for (const send of [(line: string) => call(harness, line), (line: string) => stream(harness, 'k', line)]) {
     send('SETRANGE k 5000 x');

@@ -53,7 +53,7 @@ function transaction(count: number, fields: { acceptsParts?: boolean; isRead?: b
   return batch((w) => w.ofShard(1, KEY, OperationKind.transaction, body));
 }
 
-it("E373 a transaction's results may be as large as a call's reply if it accepts parts", () => {
+it("a transaction's results may be as large as a call's reply if it accepts parts", () => {
   const h = setUp(['set', 'k', VALUE]);
   for (const request of [transaction(8, {}), transaction(30, { acceptsParts: true })])
     expect(readResponses(send(h, request).writes).results).toMatchObject([{ error: 'TOO_LARGE' }]);
@@ -79,7 +79,7 @@ it.each([
   ['one shard', ['k'], false],
   ['one shard, with expiration times', ['k'], true],
   ['several shards', ['k', 'a', 'b', 'c'], true],
-])('E387 a transaction that only reads is streamed from %s', (_name, keys, withExpiryTimes) => {
+])('a transaction that only reads is streamed from %s', (_name, keys, withExpiryTimes) => {
   const h = setUp(...keys.map((key) => ['set', key, key + VALUE]), ['set', '{k}s', 'short']);
   const read = Array.from({ length: 30 }, () => [...keys, '{k}s']).flat();
   const steps = batch((w) => read.forEach((key, id) => w.get(id, utf8(key), id % 3 === 0)));
@@ -105,7 +105,7 @@ it.each([
   ['confirms it', 'acknowledged'],
   ['cancels it halfway', 'requeued'],
   ['disconnects halfway', 'requeued'],
-])('E374 if a blocking pop is sent in parts and its client %s, it is %s', (action, fate) => {
+])('if a blocking pop is sent in parts and its client %s, it is %s', (action, fate) => {
   const h = setUp(PUSH);
   const stream = h.open(false);
   const fates: string[] = [];

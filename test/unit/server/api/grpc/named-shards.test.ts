@@ -51,7 +51,7 @@ test('an operation runs in the shard that it names, or not at all', () => {
   expect([3, 99, 4].map((shard) => increment(harness, { shard }))).toEqual(['STALE_MAP', 'STALE_MAP', 1]);
 });
 
-test('E222 resolve returns the stored result after the key has moved, or prevents a late attempt from being applied', () => {
+test('resolve returns the stored result after the key has moved, or prevents a late attempt from being applied', () => {
   const harness = new GrpcHarness();
   increment(harness);
   harness.gateway.placeInShards(PLACED, 1);
@@ -122,7 +122,7 @@ test('a session ends when keys move, except for writes that name their shard', (
   expect([single(7), increment(harness)]).toEqual([undefined, 2]);
 });
 
-test('E225 a clear is rejected if the client or the node has missed a slot migration', () => {
+test('a clear is rejected if the client or the node has missed a slot migration', () => {
   const harness = new GrpcHarness();
   const clear = (mapVersion: number): string | undefined =>
     run(harness, (w) => (w.inShard(4, false), w.ofShard(1, KEY, OperationKind.clear, EMPTY_BYTES)), {

@@ -286,7 +286,7 @@ describe('a pipeline', () => {
     expect(readResponses(stream.writes).results).toHaveLength(4);
   });
 
-  it('E162 repeats the reads whose values exceed the available memory, and stays open', () => {
+  it('repeats the reads whose values exceed the available memory, and stays open', () => {
     const outputBytesMax = 4_000_000;
     const harness = new GrpcHarness({ outputBytesMax });
     const stream = harness.open();
@@ -407,7 +407,7 @@ describe('a pipeline', () => {
     expect(stream.ended).toEqual({ failure: null });
   });
 
-  it('E99 leaks nothing when it is canceled with operations in flight', () => {
+  it('leaks nothing when it is canceled with operations in flight', () => {
     const harness = new GrpcHarness();
     const streams = Array.from({ length: 20 }, () => harness.open());
     for (const [n, stream] of streams.entries())

@@ -114,7 +114,7 @@ it("a shard that stops answering doesn't keep a stream from its other shards", (
   expect(results.map(({ id, error }) => `${id} ${error ?? 'ok'}`)).toEqual(['0 OVERLOADED', '2 ok', '1 ok']);
 });
 
-it('E162 unary reads wait until their connection has room, and take turns', () => {
+it('unary reads wait until their connection has room, and take turns', () => {
   const h = setUp();
   const output = { fillRatio: 1, keep: () => undefined };
   Object.assign(h.guard, { output });

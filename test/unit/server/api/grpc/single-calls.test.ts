@@ -339,7 +339,7 @@ describe('single calls', () => {
     expect(get(harness, 'k')).toMatchObject({ found: false });
   });
 
-  it('E99 leak nothing when canceled, although their write may still take effect', () => {
+  it('leak nothing when canceled, although their write may still take effect', () => {
     const harness = new GrpcHarness();
     let replies = 0;
     const request = UNARY_REQUESTS.Set.encode({ key: utf8('k'), value: utf8('v') });

@@ -321,11 +321,11 @@ function play(seed: number, losesHistory: boolean): number {
 
 const SEEDS = Array.from({ length: seedsToPlay(40, 1000) }, (_, i) => i + 1);
 
-test("E226 each key's events arrive once and in order, and every probe confirms the earlier events", () => {
+test("each key's events arrive once and in order, and every probe confirms the earlier events", () => {
   for (const seed of SEEDS) expect([seed, play(seed, false)]).toEqual([seed, 0]);
 });
 
-test("E226 when history is lost, the key's shard gets a resync before its next event", () => {
+test("when history is lost, the key's shard gets a resync before its next event", () => {
   expect(SEEDS.filter((seed) => play(seed, true) > 0).length).toBeGreaterThan(SEEDS.length / 2);
 });
 

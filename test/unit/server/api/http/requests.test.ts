@@ -35,7 +35,7 @@ const LOCAL: ApiExposure = {
 const from = (address: string, headers: Record<string, string> = {}): HttpRequest =>
   fakeHttpRequest({ path: '/', caller: new FakeCaller(address) }, headers);
 
-it('E267 a JSON body with an unpaired surrogate is rejected, and an escaped pair is not', () => {
+it('a JSON body with an unpaired surrogate is rejected, and an escaped pair is not', () => {
   const read = (arg: string): object =>
     readJson(object({ args: list('', z.string()) }), Buffer.from(`{"args":["${arg}"]}`));
   for (const half of ['\\ud800', 'a\\uDC00', '\\ude00\\ud83d'])

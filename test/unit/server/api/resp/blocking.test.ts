@@ -138,7 +138,7 @@ test('a busy worker sends its command without checking first, and an idle one on
   expect([requestsOf(), h.gateway.waiting.length, h.gateway.flags.at(-1)]).toEqual([1, 0, 0]);
 });
 
-test('E207 a timeout or CLIENT UNBLOCK during an attempt still returns the element', () => {
+test('a timeout or CLIENT UNBLOCK during an attempt still returns the element', () => {
   const h = new Harness();
   const client = h.client('BLPOP q 1');
   h.pushUntilTried('RPUSH q x');
@@ -150,7 +150,7 @@ test('E207 a timeout or CLIENT UNBLOCK during an attempt still returns the eleme
   expect(client.text).toBe(pair('q', 'x'));
 });
 
-test('E210 a transaction that pushes and pops serves nobody, and nothing blocks in a transaction or a script', () => {
+test('a transaction that pushes and pops serves nobody, and nothing blocks in a transaction or a script', () => {
   const h = new Harness();
   const client = h.client('BLPOP q 0');
   h.call('MULTI', 'RPUSH q x', 'LPOP q', 'EXEC');
@@ -167,7 +167,7 @@ test.each([
   [['SELECT 1', 'RPUSH q x', 'SWAPDB 1 0']],
   [['RPUSH {q}2 x', 'LMOVE {q}2 q LEFT LEFT']],
   [['FLUSHALL', `EVAL "redis.call('rpush',KEYS[1],'x')" 1 q`]],
-])('E211 %j serves a blocked client', (commands) => {
+])('%j serves a blocked client', (commands) => {
   const h = new Harness();
   const client = h.client('BLPOP q 0');
   for (const command of commands) h.call(command);
@@ -249,7 +249,7 @@ test.each([
     each,
     "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option",
   ]),
-])('E211 %s ends the wait of all consumers of a group', (command, error) => {
+])('%s ends the wait of all consumers of a group', (command, error) => {
   const h = new Harness();
   h.call('XGROUP CREATE s g $ MKSTREAM');
   const clients = ['one', 'two'].map((name) => h.client(`XREADGROUP GROUP g ${name} BLOCK 0 STREAMS s >`));
@@ -280,7 +280,7 @@ test.each([
   },
 );
 
-test('E214 a move to a key of another type gets WRONGTYPE, and the element goes to the next client', () => {
+test('a move to a key of another type gets WRONGTYPE, and the element goes to the next client', () => {
   const h = new Harness();
   h.call('SET {q}2 string');
   const [mover, next] = [h.client('BLMOVE q {q}2 LEFT LEFT 0'), h.client('BLPOP q 0')];
@@ -288,7 +288,7 @@ test('E214 a move to a key of another type gets WRONGTYPE, and the element goes 
   expect([mover.text, next.text]).toEqual([expect.stringMatching(/^-WRONGTYPE/), pair('q', 'x')]);
 });
 
-test('E201 a blocked user who loses permission or is deleted pops nothing', () => {
+test('a blocked user who loses permission or is deleted pops nothing', () => {
   const h = new Harness();
   const clients = ['ann', 'bob'].map((name) => {
     h.call(`ACL SETUSER ${name} on nopass +@all ~*`);
@@ -305,7 +305,7 @@ test('E201 a blocked user who loses permission or is deleted pops nothing', () =
   expect(h.call('LLEN q')).toBe(':1\r\n');
 });
 
-test('E204 a client that half-closes is unblocked immediately, and its later commands never run', () => {
+test('a client that half-closes is unblocked immediately, and its later commands never run', () => {
   const h = new Harness();
   const client = h.client('BRPOPLPUSH q {q}2 0', 'SET k v');
   client.handler?.onEnd?.();
@@ -402,7 +402,7 @@ test('a blocked subscriber gets its messages', () => {
   expect(client.text).toMatch(/hello\r\n$/);
 });
 
-test('E276 the keys of a blocked command are limited, and the oldest commands give up their memory', () => {
+test('the keys of a blocked command are limited, and the oldest commands give up their memory', () => {
   const h = new Harness();
   const block = (count: number): FakeStream => {
     const client = h.connect();

@@ -22,7 +22,7 @@ function node(shards: number, replyBytesMax: number, clientBytesMax: number) {
   };
 }
 
-test.each([1, 2])('E334 an MGET beyond the limit on a result is streamed from %i shards', (shards) => {
+test.each([1, 2])('an MGET beyond the limit on a result is streamed from %i shards', (shards) => {
   const ask = node(shards, 64 * KIB, Infinity);
   ask('MSET', ...keys.flatMap((key, i) => [key, values[i] as string]));
   expect(ask('MGET', ...keys)).toEqual({ reply: multibulk(...values), isStreamed: true });
@@ -31,7 +31,7 @@ test.each([1, 2])('E334 an MGET beyond the limit on a result is streamed from %i
 test.each([
   [1, 300 * KIB],
   [2, 100 * KIB],
-])('E334 it gets an error if %i shards have no memory for a copy', (shards, clientBytesMax) => {
+])('it gets an error if %i shards have no memory for a copy', (shards, clientBytesMax) => {
   const ask = node(shards, 64 * KIB, clientBytesMax);
   ask('MSET', ...keys.flatMap((key, i) => [key, values[i] as string]));
   expect(ask('MGET', ...keys).reply).toMatch(/^-ERR [^\n]*Read fewer keys at a time\r\n$/);
@@ -41,13 +41,13 @@ test.each([
 test.each([
   [Infinity, true],
   [300 * KIB, false],
-])('E335 a union is streamed only if it fits into %d bytes for clients', (clientBytesMax, isStreamed) => {
+])('a union is streamed only if it fits into %d bytes for clients', (clientBytesMax, isStreamed) => {
   const ask = node(1, 1024 * KIB, clientBytesMax);
   ask('SADD', 'set', ...values);
   expect(ask('SUNION', 'set')).toEqual({ reply: ask('SMEMBERS', 'set').reply, isStreamed });
 });
 
-test('E309 a transaction applies nothing if its shards together return more than the node allows', () => {
+test('a transaction applies nothing if its shards together return more than the node allows', () => {
   const gateway = new KvGateway(4);
   gateway.slicedReplyBytesMax = 200 * KIB;
   const harness = new RespHarness({}, gateway);

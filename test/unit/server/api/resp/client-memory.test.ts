@@ -47,7 +47,7 @@ class Node {
 const isDestroyed = ({ destroyed }: FakeStream): boolean => destroyed;
 const receivedBytes = ({ writes }: FakeStream): number => writes.reduce((sum, { length }) => sum + length, 0);
 
-test('E311 many clients that read large values take turns, and none is disconnected', () => {
+test('many clients that read large values take turns, and none is disconnected', () => {
   const node = new Node();
   const readers = node.clients(20, () => multibulk('GET', 'big'));
   node.run(3000, readers);
@@ -69,7 +69,7 @@ test("many clients' pipelines aren't all read at once, only for the results to b
   expect(node.gateway.memory.expectedBytes).toBe(0);
 });
 
-test("E311 clients that don't read are disconnected once others need their memory", () => {
+test("clients that don't read are disconnected once others need their memory", () => {
   const node = new Node();
   const stalled = node.clients(2, () => multibulk('GET', 'big'));
   node.run(2 * READ_GRACE_MS);
@@ -81,7 +81,7 @@ test("E311 clients that don't read are disconnected once others need their memor
   expect([stalled.filter(isDestroyed).length, readers.map(receivedBytes)]).toEqual([1, [REPLY_BYTES]]);
 });
 
-test("E311 one slow reader of a reply above the limit doesn't hold up other clients", () => {
+test("one slow reader of a reply above the limit doesn't hold up other clients", () => {
   const node = new Node();
   node.harness.ask(node.writer, multibulk('SET', 'huge', 'x'.repeat(7.5 * MIB)));
   const [slow] = node.clients(1, () => multibulk('GET', 'huge')) as [FakeStream];
@@ -92,7 +92,7 @@ test("E311 one slow reader of a reply above the limit doesn't hold up other clie
   expect([slow.destroyed, readers.map(receivedBytes)]).toEqual([false, [REPLY_BYTES]]);
 });
 
-test("E311 a client that is owed a write's reply keeps its grace period, and later writes that return data wait", () => {
+test("a client that is owed a write's reply keeps its grace period, and later writes that return data wait", () => {
   const node = new Node();
   for (const key of ['a', 'b', 'c']) node.harness.ask(node.writer, multibulk('COPY', 'big', key));
   const owed = node.clients(3, (index) => multibulk('GETDEL', 'abc'.charAt(index)));
@@ -106,7 +106,7 @@ test("E311 a client that is owed a write's reply keeps its grace period, and lat
   expect(owed.slice(1).map(receivedBytes)).toEqual([REPLY_BYTES, REPLY_BYTES]);
 });
 
-test("E311 a client that doesn't read a write's reply is disconnected after its grace period", () => {
+test("a client that doesn't read a write's reply is disconnected after its grace period", () => {
   const node = new Node();
   for (const key of ['a', 'b', 'c']) node.harness.ask(node.writer, multibulk('COPY', 'big', key));
   const owed = node.clients(3, (index) => multibulk('GETDEL', 'abc'.charAt(index)));
@@ -115,7 +115,7 @@ test("E311 a client that doesn't read a write's reply is disconnected after its 
   expect(node.gateway.memory.isFull).toBe(false);
 });
 
-test("E312 subscribers that don't read are disconnected, largest first, and one that reads gets every message", () => {
+test("subscribers that don't read are disconnected, largest first, and one that reads gets every message", () => {
   const node = new Node();
   const stalled = node.clients(20, () => multibulk('SUBSCRIBE', 'news'));
   const reader = node.harness.connect();
@@ -133,7 +133,7 @@ test("E312 subscribers that don't read are disconnected, largest first, and one 
   );
 });
 
-test("E312 the messages of a subscriber that doesn't read stay in order, and don't fill ever larger buffers", () => {
+test("the messages of a subscriber that doesn't read stay in order, and don't fill ever larger buffers", () => {
   const node = new Node();
   const [late] = node.clients(1, () => multibulk('SUBSCRIBE', 'news')) as [FakeStream];
   const messages = Array.from({ length: 150 }, (_, i) => String(i).padEnd(i === 100 ? 600_000 : 10_000, '.'));
@@ -146,7 +146,7 @@ test("E312 the messages of a subscriber that doesn't read stay in order, and don
   expect(late.text.endsWith(messages.map((each) => multibulk('message', 'news', each)).join(''))).toBe(true);
 });
 
-test('E312 subscriptions count toward the budget', () => {
+test('subscriptions count toward the budget', () => {
   const node = new Node();
   const channels = (client: number, count: number): string[] =>
     Array.from({ length: count }, (_, i) => `${client}:${i}`);
@@ -159,7 +159,7 @@ test('E312 subscriptions count toward the budget', () => {
   expect(subscribers.map(isDestroyed)).toEqual([false, true, false, false]);
 });
 
-test('E313 a streamed read is dropped if its old version exceeds the budget and the unused memory', () => {
+test('a streamed read is dropped if its old version exceeds the budget and the unused memory', () => {
   const node = new Node();
   const { harness, gateway, writer } = node;
   const element = 'e'.repeat(100_000);

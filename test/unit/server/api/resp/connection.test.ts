@@ -167,7 +167,7 @@ function runTurns(harness: RespHarness): void {
 }
 
 describe('limits', () => {
-  it('E94 a key of 65,535 bytes is accepted, one of 65,536 gets an error, and the connection stays open', () => {
+  it('a key of 65,535 bytes is accepted, one of 65,536 gets an error, and the connection stays open', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     expect(harness.ask(client, multibulk('SET', 'k'.repeat(65_535), 'v'))).toBe('+OK\r\n');
@@ -187,7 +187,7 @@ describe('limits', () => {
     expect(harness.ask(client, 'PING\r\n')).toBe('+PONG\r\n');
   });
 
-  it('E94 an oversized value gets an error, takes no memory, and its neighbors run', () => {
+  it('an oversized value gets an error, takes no memory, and its neighbors run', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     const pipeline = `INCR n\r\n${multibulk('SET', 'k', 'v'.repeat(9_000_000), 'EX', '9')}INCR n\r\n`;
@@ -198,7 +198,7 @@ describe('limits', () => {
     expect(client.text).toBe(':1\r\n-ERR value is longer than 8388608 bytes\r\n:2\r\n');
   });
 
-  it('E94 an oversized command aborts the transaction that it belongs to', () => {
+  it('an oversized command aborts the transaction that it belongs to', () => {
     const harness = new RespHarness({ valueBytesMax: 10 });
     const client = harness.connect();
     const large = 'v'.repeat(70_000);
@@ -208,7 +208,7 @@ describe('limits', () => {
     expect(harness.ask(client, 'GET n\r\n')).toBe('$-1\r\n');
   });
 
-  it('E94 a value above a small limit gets an error', () => {
+  it('a value above a small limit gets an error', () => {
     const harness = new RespHarness({ valueBytesMax: 10 });
     const client = harness.connect();
     expect(harness.ask(client, multibulk('SET', 'k', '0123456789'))).toBe('+OK\r\n');
@@ -220,7 +220,7 @@ describe('limits', () => {
     );
   });
 
-  it('E96 little is buffered for a client that does not read; it is eventually closed and its memory is freed', () => {
+  it('little is buffered for a client that does not read; it is eventually closed and its memory is freed', () => {
     const harness = new RespHarness({ outputBytesMax: 8 * 1024 * 1024, outputSoftBytesMax: 2 * 1024 * 1024 });
     const client = harness.connect();
     const other = harness.connect();
@@ -243,7 +243,7 @@ describe('limits', () => {
     expect(`$1048576\r\n${'x'.repeat(1024 * 1024)}\r\n`.startsWith(client.text)).toBe(true);
   });
 
-  it('E96 a client is closed after ten straight seconds above the soft limit, but not if it drops below in between', () => {
+  it('a client is closed after ten straight seconds above the soft limit, but not if it drops below in between', () => {
     const harness = new RespHarness({ outputSoftBytesMax: 4 * 1024 * 1024 });
     const [slow, saved] = [harness.connect(), harness.connect()];
     harness.ask(slow, multibulk('SET', 'big', 'x'.repeat(1024 * 1024)));
@@ -268,7 +268,7 @@ describe('limits', () => {
     expect(saved.destroyed).toBe(true);
   });
 
-  it('E96 a client that does not read is closed even if most of its replies were dropped to be reread', () => {
+  it('a client that does not read is closed even if most of its replies were dropped to be reread', () => {
     // Less than the soft limit is buffered. This also happens with the default limits, once the kernel has accepted 4
     // MB.
     const harness = new RespHarness({ outputBytesMax: 8 * 1024 * 1024, outputSoftBytesMax: 4 * 1024 * 1024 });
@@ -289,7 +289,7 @@ describe('limits', () => {
     ['a transaction', ['MULTI', 'GET big', 'DEL big', 'EXEC']],
     ['GET before DEL', ['GET big', 'DEL big']],
     ['GETDEL before QUIT', ['GETDEL big', 'QUIT']],
-  ])('E96 a client that reads nothing for a minute still gets the reply to %s', (_name, commands) => {
+  ])('a client that reads nothing for a minute still gets the reply to %s', (_name, commands) => {
     const harness = new RespHarness({ outputSoftBytesMax: 1024 * 1024 });
     const client = harness.connect();
     const value = 'x'.repeat(3 * 1024 * 1024);
@@ -303,7 +303,7 @@ describe('limits', () => {
     expect(client.text.includes(value)).toBe(true);
   });
 
-  it('E96 replies that wait for an earlier one do not count as unread', () => {
+  it('replies that wait for an earlier one do not count as unread', () => {
     const harness = new RespHarness({ outputSoftBytesMax: 1024 * 1024 });
     const client = harness.connect();
     harness.ask(client, multibulk('SET', 'big', 'x'.repeat(1024 * 1024)));
@@ -316,7 +316,7 @@ describe('limits', () => {
     expect(client.text.length).toBe(5 + 3 * (1024 * 1024 + 12));
   });
 
-  it('E96 a client with a megabyte unread is not read from until it has drained', () => {
+  it('a client with a megabyte unread is not read from until it has drained', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     client.takes = false;
@@ -334,7 +334,7 @@ describe('limits', () => {
     expect(harness.ask(client, 'PING\r\n')).toContain('+PONG');
   });
 
-  it('E96 a value beyond the output limit is delivered to a client that reads it', () => {
+  it('a value beyond the output limit is delivered to a client that reads it', () => {
     const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(4));
     const client = harness.connect();
     const value = 'x'.repeat(3_000_000);
@@ -343,7 +343,7 @@ describe('limits', () => {
     expect(harness.ask(client, 'PING\r\n')).toBe('+PONG\r\n');
   });
 
-  it('E97 a connection above the limit gets an error and is closed; closing another one frees a slot', () => {
+  it('a connection above the limit gets an error and is closed; closing another one frees a slot', () => {
     const harness = new RespHarness({ connectionsMax: 2 });
     const first = harness.connect();
     harness.connect();
@@ -355,7 +355,7 @@ describe('limits', () => {
     expect(harness.ask(harness.connect(), 'PING\r\n')).toBe('+PONG\r\n');
   });
 
-  it('E97 a rejected client that does not close is cut off', () => {
+  it('a rejected client that does not close is cut off', () => {
     const harness = new RespHarness({ connectionsMax: 1 });
     harness.connect();
     const stream = harness.connect(false);
@@ -364,7 +364,7 @@ describe('limits', () => {
     expect(stream.destroyed).toBe(true);
   });
 
-  it('E101 reading stops at 10,000 commands in flight and resumes when half are answered', () => {
+  it('reading stops at 10,000 commands in flight and resumes when half are answered', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.send(client, multibulk('GET', 'k').repeat(10_500));
@@ -382,7 +382,7 @@ describe('limits', () => {
     expect(client.text).toBe('$-1\r\n'.repeat(10_500));
   });
 
-  it('E101 reading stops at 4 MiB of commands in flight', () => {
+  it('reading stops at 4 MiB of commands in flight', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.send(client, multibulk('SET', 'k', 'x'.repeat(1024 * 1024)).repeat(6));
@@ -392,7 +392,7 @@ describe('limits', () => {
     expect(client.text).toBe('+OK\r\n'.repeat(6));
   });
 
-  it('E101 a flood is read in turns of about a thousand commands, and every connection gets its share', () => {
+  it('a flood is read in turns of about a thousand commands, and every connection gets its share', () => {
     const harness = new RespHarness();
     const clients = [harness.connect(), harness.connect(), harness.connect()];
     for (const client of clients) harness.send(client, multibulk('GET', 'k').repeat(3000));
@@ -408,7 +408,7 @@ describe('limits', () => {
     for (const client of clients) expect(client.text).toBe('$-1\r\n'.repeat(3000));
   });
 
-  it('E101 reading stops while the gateway is full; then the connection that waited longest reads first', () => {
+  it('reading stops while the gateway is full; then the connection that waited longest reads first', () => {
     const harness = new RespHarness();
     const [a, b] = [harness.connect(), harness.connect()];
     harness.gateway.hasRoom = false;
@@ -436,7 +436,7 @@ describe('limits', () => {
 });
 
 describe('ends', () => {
-  it('E94 after a protocol error the earlier replies come first, then the error, then the connection closes', () => {
+  it('after a protocol error the earlier replies come first, then the error, then the connection closes', () => {
     const harness = new RespHarness();
     const client = harness.connect();
     harness.send(client, multibulk('GET', 'a') + '*x\r\n' + multibulk('GET', 'b'));
@@ -448,7 +448,7 @@ describe('ends', () => {
     expect(harness.gateway.submitted).toBe(1);
   });
 
-  it('E137 a client that keeps sending after a protocol error gets the error, and is closed soon', () => {
+  it('a client that keeps sending after a protocol error gets the error, and is closed soon', () => {
     const harness = new RespHarness({ commandBytesMax: 1_000 });
     const [client, flooding] = [harness.connect(false), harness.connect(false)];
     for (const each of [client, flooding]) {

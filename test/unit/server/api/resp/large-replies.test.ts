@@ -47,7 +47,7 @@ function readAll(harness: RespHarness, client: FakeStream, pick?: (count: number
   return keptMax;
 }
 
-describe('E138 a client that reads gets all that it asked for', () => {
+describe('a client that reads gets all that it asked for', () => {
   it.each([
     ['in order', undefined],
     ['backwards', (count: number) => count - 1],
@@ -162,7 +162,7 @@ describe('a pipeline that reads values and then writes their keys', () => {
   });
 });
 
-describe("E139 an MGET's reply may exceed the client's output limit", () => {
+describe("an MGET's reply may exceed the client's output limit", () => {
   const keys = Array.from({ length: 1_000 }, (_, i) => `k${i}`);
 
   it.each([1, 16])('over %i shards, with commands before and after it', (shards) => {

@@ -14,7 +14,7 @@ describe('partially received commands', () => {
     return client;
   }
 
-  it('E151 share one budget: above it reading stops, but small commands are served and the first large one completes', () => {
+  it('share one budget: above it reading stops, but small commands are served and the first large one completes', () => {
     const harness = new RespHarness();
     const [first, second, third] = ['a', 'b', 'c'].map((key) => halfSent(harness, key));
     expect([first?.paused, second?.paused, third?.paused]).toEqual([false, true, true]);
@@ -26,7 +26,7 @@ describe('partially received commands', () => {
     expect(harness.input.bytes).toBe(0);
   });
 
-  it('E151 a client that stops in the middle of a command is rejected when others wait for its memory', () => {
+  it('a client that stops in the middle of a command is rejected when others wait for its memory', () => {
     const harness = new RespHarness();
     const [silent, , waiting] = ['a', 'b', 'c'].map((key) => halfSent(harness, key)) as FakeStream[];
     for (let i = 0; i < 3; i++) harness.time.advance(1_000);
@@ -65,7 +65,7 @@ describe('open transactions', () => {
     return client;
   }
 
-  it('E275 may be larger than the budget, and take turns if they are', () => {
+  it('may be larger than the budget, and take turns if they are', () => {
     const harness = new RespHarness({}, new KvGateway(1));
     const [first, second] = [begin(harness), begin(harness)] as const;
     expect(send(harness, first, 24)).toBe(0);
@@ -76,7 +76,7 @@ describe('open transactions', () => {
     expect(harness.input.bytes).toBe(0);
   });
 
-  it('E275 are kept while they are idle, until another client waits for their memory', () => {
+  it('are kept while they are idle, until another client waits for their memory', () => {
     const harness = new RespHarness({}, new KvGateway(1));
     const idle = begin(harness);
     send(harness, idle, 24);
@@ -101,7 +101,7 @@ describe('open transactions', () => {
   });
 });
 
-it('E276 the oldest watched keys give up their memory, and their transaction runs nothing', () => {
+it('the oldest watched keys give up their memory, and their transaction runs nothing', () => {
   const harness = new RespHarness({}, new KvGateway(1));
   const watch = multibulk('WATCH', ...Array.from({ length: 16 }, (_, i) => `${i}`.padEnd(50_000, '.')));
   const clients = Array.from({ length: 8 }, () => harness.connect());
@@ -117,7 +117,7 @@ it('E276 the oldest watched keys give up their memory, and their transaction run
   expect(harness.input.bytes).toBe(0);
 });
 
-it('E151 a large command and its buffer count as input until the command is submitted', () => {
+it('a large command and its buffer count as input until the command is submitted', () => {
   const h = new RespHarness();
   const stream = h.connect();
   const valueBytes = 3 * 1024 * 1024;

@@ -63,7 +63,7 @@ test.each(
     'a script that counts keys': "EVAL return(redis.call('DBSIZE')) 1 app:a",
     'a script that selects a database': `EVAL ${USE_DATABASE_3} 1 a`,
   }),
-)('E255 the advice makes %s work', (_name, request) => {
+)('the advice makes %s work', (_name, request) => {
   const error = placed([]).ask(request);
   expect(error).toMatch(/quorate place/);
   expect(placed(placementsIn(error)).ask(request)).not.toMatch(/(^|\|)-/);
@@ -78,7 +78,7 @@ test.each(
     'a transaction': 'WATCH app:a; MULTI; SET app:a 1; SET app:b 1; EXEC',
     'a transaction with many keys': `MULTI; DEL ${MANY_KEYS}; DEL other; EXEC`,
   }),
-)('E255 on a listener that redirects, the advice makes %s work', (_name, request) => {
+)('on a listener that redirects, the advice makes %s work', (_name, request) => {
   const error = placed([], 'moved').ask(request);
   expect(error).toMatch(/-CROSSSLOT .*quorate place/);
   expect(placed(placementsIn(error), 'moved').ask(request)).not.toMatch(/(^|\|)-/);
@@ -88,26 +88,23 @@ test.each([
   `EVAL ${USE_FIXED_KEY} 2 app:a app:c`,
   `EVAL ${USE_FIXED_KEY} 2 app:a other:c`,
   "EVAL return(redis.call('DBSIZE')) 2 app:a app:c",
-])('E255 the advice makes a script across shards work: %s', (request) => {
+])('the advice makes a script across shards work: %s', (request) => {
   const error = placed([]).ask(request);
   expect(error).toMatch(/^-ERR a script whose keys are in several shards/);
   expect(placed(placementsIn(error)).ask(request)).toMatch(/^:\d/);
 });
 
-test.each(['moved', 'forward'] as const)(
-  'E256 EXEC after a placement has separated its keys (%s)',
-  (routing) => {
-    const { ask, gateway, harness } = placed([], routing);
-    const transaction = 'MULTI; SET {a} 1; SET bull:{a} 1; EXEC';
-    ask('WATCH {a}');
-    gateway.placements = new KeyPlacements([BULL]);
-    gateway.placeInShards(gateway.placements, 2);
-    harness.directory.routingVersion++;
-    expect(ask(transaction)).toBe('+OK|+QUEUED|+QUEUED|*2|+OK|+OK|');
-    if (routing === 'forward') return;
-    expect(ask(`WATCH {a}; ${transaction}`)).toMatch(/-CROSSSLOT .*quorate place database 0/);
-  },
-);
+test.each(['moved', 'forward'] as const)('EXEC after a placement has separated its keys (%s)', (routing) => {
+  const { ask, gateway, harness } = placed([], routing);
+  const transaction = 'MULTI; SET {a} 1; SET bull:{a} 1; EXEC';
+  ask('WATCH {a}');
+  gateway.placements = new KeyPlacements([BULL]);
+  gateway.placeInShards(gateway.placements, 2);
+  harness.directory.routingVersion++;
+  expect(ask(transaction)).toBe('+OK|+QUEUED|+QUEUED|*2|+OK|+OK|');
+  if (routing === 'forward') return;
+  expect(ask(`WATCH {a}; ${transaction}`)).toMatch(/-CROSSSLOT .*quorate place database 0/);
+});
 
 test('without a placement, each error names the command that adds one', () => {
   const { ask } = placed([], 'moved');
@@ -145,7 +142,7 @@ test('a placed database is like one Redis, and the others stay spread', () => {
   expect(gateway.atomicCount).toBe(2);
 });
 
-test('E218 a cluster client is not redirected for a placed key, and its write lands in the primary shard', () => {
+test('a cluster client is not redirected for a placed key, and its write lands in the primary shard', () => {
   const { ask, harness, gateway } = placed([BULL], 'moved');
   for (let shard = 1; shard <= 16; shard++) harness.directory.leaders.set(shard, 2);
   expect(ask('SET a 1')).toMatch(/^-MOVED/);
@@ -156,7 +153,7 @@ test('E218 a cluster client is not redirected for a placed key, and its write la
   expect(ask('MGET bull:{a} {a}')).toMatch(/^-CROSSSLOT/);
 });
 
-test('E218 a node with an old map writes no placed key into another shard', () => {
+test('a node with an old map writes no placed key into another shard', () => {
   const { ask, gateway } = placed([BULL]);
   const { placements } = gateway;
   gateway.placements = NO_PLACEMENTS;
@@ -166,7 +163,7 @@ test('E218 a node with an old map writes no placed key into another shard', () =
   expect(ask('DBSIZE; SET bull:a 1')).toBe(':0|+OK|');
 });
 
-test('E219 SWAPDB, MOVE and COPY strand no key between databases with different placements', () => {
+test('SWAPDB, MOVE and COPY strand no key between databases with different placements', () => {
   const { ask } = placed([BULL, database(1, 0), database(2, 0), database(3, 9000)]);
   ask('MSET a 0 b 0 bull:a 0; SELECT 1; MSET a 1 b 1');
   for (const command of ['SWAPDB 0 1', 'SWAPDB 3 1'])
@@ -190,7 +187,7 @@ test('an XREAD across shards reports the error of its first invalid stream, as R
   }
 });
 
-test('E219 MOVE and COPY take a key to the shard that it has in the other database', () => {
+test('MOVE and COPY take a key to the shard that it has in the other database', () => {
   const { ask } = placed([database(1, 0), database(3, 9000)]);
   ask('MSET a 0 b 0 c 0');
   expect(ask('MOVE a 1; COPY b b DB 3; MOVE c 3; EXISTS a b c')).toBe(':1|:1|:1|:1|');
@@ -213,7 +210,7 @@ test.each([
   inTransaction('DBSIZE; MOVE a 1'),
   inScript('MOVE a 1'),
   inScript('COPY a {a}b DB 1'),
-])('E382 %s works in one shard, and applies nothing between shards', (request) => {
+])('%s works in one shard, and applies nothing between shards', (request) => {
   const [one, many] = [placed([database(1, 0)], 'forward', 1), placed([database(1, 0)])];
   for (const { ask } of [one, many]) ask('SET a 1');
   expect(one.ask(request)).not.toMatch(/(^|\|)-/);

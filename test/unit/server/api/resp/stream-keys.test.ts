@@ -12,7 +12,7 @@ test.each([
   ['XREADGROUP GROUP streams open STREAMS secret >', '-NOPERM'],
   ['XREAD STREAMS shown 0', '*1'],
   ['XREADGROUP GROUP streams c STREAMS shown >', '-NOPERM'],
-])('E201 %s is answered with %s', (command, reply) => {
+])('%s is answered with %s', (command, reply) => {
   const harness = new RespHarness();
   const client = harness.connect();
   for (const key of ['open', 'secret', 'shown'])

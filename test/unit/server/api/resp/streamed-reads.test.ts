@@ -95,13 +95,13 @@ describe.each([1, 2])('with %d shards', (shards) => {
       'a transaction with commands for the node',
       [['WATCH', '{a}set'], ...multi(['PING'], HGETALL, ['ECHO', 'x'], ['GET', '{b}list'], LRANGE, ['PING'])],
     ],
-  ])('E363 %s gets the same reply as without limits', (_name, commands) => {
+  ])('%s gets the same reply as without limits', (_name, commands) => {
     const reply = node.read(commands);
     expect(reply.length, reply.slice(0, 200)).toBeGreaterThan(REPLY_BYTES_MAX);
     expect(reply === reference.ask(commands)).toBe(true);
   });
 
-  test('E364 a slow client gets one version of all keys of a transaction', () => {
+  test('a slow client gets one version of all keys of a transaction', () => {
     const changed = new Node(shards);
     const commands = multi(HGETALL, LRANGE, HGETALL, LRANGE);
     const slow = changed.harness.connect(false);
@@ -115,14 +115,14 @@ describe.each([1, 2])('with %d shards', (shards) => {
     expect(slow.text === reference.ask(commands)).toBe(true);
   });
 
-  test('E365 a command that fails after it has left out elements releases them', () => {
+  test('a command that fails after it has left out elements releases them', () => {
     const failing = ['XREAD', 'STREAMS', '{a}x', '{a}hash', '0', '0'];
     expect(node.read([failing])).toMatch(/^-WRONGTYPE/);
     const commands = multi(LRANGE, failing, HGETALL, failing);
     expect(node.read(commands) === reference.ask(commands)).toBe(true);
   });
 
-  test('E365 a transaction that another shard aborts leaves no stream', () => {
+  test('a transaction that another shard aborts leaves no stream', () => {
     for (const key of ['{a}set', '{b}small']) {
       node.ask([['WATCH', key]]);
       for (const name of ['SADD', 'SREM']) node.ask([[name, key, 'new']], node.harness.connect());
@@ -130,7 +130,7 @@ describe.each([1, 2])('with %d shards', (shards) => {
     }
   });
 
-  test('E365 a transaction that closes its own connection leaves no stream', () => {
+  test('a transaction that closes its own connection leaves no stream', () => {
     const client = node.harness.connect();
     node.ask(
       multi(HGETALL, LRANGE, ['CLIENT', 'KILL', 'ID', `${node.harness.clientId(client)}`, 'SKIPME', 'no']),
@@ -144,7 +144,7 @@ describe.each([1, 2])('with %d shards', (shards) => {
   });
 });
 
-test("E366 a result that is written in full is limited by the node's free memory for clients", () => {
+test("a result that is written in full is limited by the node's free memory for clients", () => {
   const node = new Node(1, true, 100 * KIB);
   expect(node.read([['DUMP', '{b}list']])).toMatch(/^-ERR .*larger than this server/);
   expect(node.read(multi(LRANGE, ...GETS))).toMatch(
@@ -153,18 +153,18 @@ test("E366 a result that is written in full is limited by the node's free memory
   expect(node.read([['HMGET', '{a}hash', ...fields]])).toBe(multibulk(...members));
 });
 
-test("E366 short strings from several shards are limited by the node's memory for clients", () => {
+test("short strings from several shards are limited by the node's memory for clients", () => {
   for (const clientBytesMax of [100 * KIB, 300 * KIB])
     expect(new Node(2, true, clientBytesMax).read(multi(...SHORT_GETS))).toMatch(/larger than this server/);
 });
 
-test('E363 a long collection is streamed after thousands of shorter results', () => {
+test('a long collection is streamed after thousands of shorter results', () => {
   const ranges = Array.from({ length: 8200 }, () => ['LRANGE', '{b}list', '1', '4']);
   const commands = multi(...ranges, HGETALL, LRANGE);
   expect(new Node(2).read(commands) === new Node(2, false).ask(commands)).toBe(true);
 });
 
-test('E366 the written part of a streamed result counts toward the memory for clients', () => {
+test('the written part of a streamed result counts toward the memory for clients', () => {
   const node = new Node(1);
   const slow = node.harness.connect(false);
   node.ask(multi(...GETS, ...GETS, ...GETS), slow);
@@ -207,11 +207,11 @@ describe.each([
   ];
 
   test.each<[string, Command[]]>([
-    ['E390 DBSIZE and SCAN', [['DBSIZE'], HGETALL, ['SCAN', '0'], LRANGE, ['KEYS', 'none'], ['DBSIZE']]],
-    ['E390 RANDOMKEY', [...inDatabase(1, ['RANDOMKEY']), HGETALL, LRANGE]],
-    ['E390 a long KEYS', [LRANGE, ...inDatabase(2, ['KEYS', '*']), HGETALL]],
+    ['DBSIZE and SCAN', [['DBSIZE'], HGETALL, ['SCAN', '0'], LRANGE, ['KEYS', 'none'], ['DBSIZE']]],
+    ['RANDOMKEY', [...inDatabase(1, ['RANDOMKEY']), HGETALL, LRANGE]],
+    ['a long KEYS', [LRANGE, ...inDatabase(2, ['KEYS', '*']), HGETALL]],
     [
-      'E390 RESP3',
+      'RESP3',
       [
         ['HELLO', '3'],
         ['KEYS', '{a}h*'],
@@ -223,7 +223,7 @@ describe.each([
       ],
     ],
     [
-      'E391 a script that fails',
+      'a script that fails',
       [
         HGETALL,
         ['EVAL_RO', "return redis.call('GET', KEYS[1])", '1', '{b}list'],
@@ -232,12 +232,12 @@ describe.each([
         LRANGE,
       ],
     ],
-    ['E391 scripts', [script, HGETALL, script, script, LRANGE, script]],
+    ['scripts', [script, HGETALL, script, script, LRANGE, script]],
     [
-      'E392 divided commands',
+      'divided commands',
       [['EXISTS', ...strings], LRANGE, ['MGET', 'none', ...strings], ['GET', '{b}list'], HGETALL],
     ],
-    ['E392 one long part', [['MGET', '{a}s2', '{b}s1', '{a}s4'], LRANGE, ['EXISTS', '{a}set', '{b}list']]],
+    ['one long part', [['MGET', '{a}s2', '{b}s1', '{a}s4'], LRANGE, ['EXISTS', '{a}set', '{b}list']]],
   ])('%s: the transaction gets the same reply as without limits', (_title, commands) => {
     const reply = node.read(multi(...commands));
     expect(reply.length, reply.slice(-200)).toBeGreaterThan(REPLY_BYTES_MAX);
@@ -248,12 +248,9 @@ describe.each([
 test.each([
   ['declares', '2'],
   ['does not declare', '1'],
-])(
-  'E391 a script that %s a key of another shard gets the same reply as without limits',
-  (_name, keyCount) => {
-    const text = "return {redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2] or ARGV[1])}";
-    const commands = multi(HGETALL, ['EVAL_RO', text, keyCount, '{a}s2', '{b}s1'], LRANGE);
-    const reply = new Node(2).read(commands);
-    expect(reply === new Node(2, false).ask(commands), reply.slice(0, 300)).toBe(true);
-  },
-);
+])('a script that %s a key of another shard gets the same reply as without limits', (_name, keyCount) => {
+  const text = "return {redis.call('GET', KEYS[1]), redis.call('GET', KEYS[2] or ARGV[1])}";
+  const commands = multi(HGETALL, ['EVAL_RO', text, keyCount, '{a}s2', '{b}s1'], LRANGE);
+  const reply = new Node(2).read(commands);
+  expect(reply === new Node(2, false).ask(commands), reply.slice(0, 300)).toBe(true);
+});

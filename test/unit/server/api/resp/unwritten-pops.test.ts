@@ -33,7 +33,7 @@ function setUp(element = 'job', takes = true, limits: Partial<RespLimits> = {}) 
   return { harness, client, fates, send, deliver, probe };
 }
 
-test('E204 a pop is acknowledged when its reply is written, and not while it is held for its pipeline', () => {
+test('a pop is acknowledged when its reply is written, and not while it is held for its pipeline', () => {
   const { client, fates, send, deliver } = setUp();
   send('LPOP a', 'LPOP b');
   deliver('a');
@@ -46,24 +46,21 @@ test('E204 a pop is acknowledged when its reply is written, and not while it is 
 test.each([
   ['held for its pipeline', 0],
   ['waiting for its turn', 1],
-])(
-  'E204 a reply that is %s is requeued when the client closes, with or without a reset',
-  (_what, position) => {
-    for (const isReset of [true, false]) {
-      const { harness, client, fates, send, deliver, probe } = setUp();
-      send('LPOP a', 'LPOP b');
-      deliver('first', position);
-      if (isReset) client.closed();
-      else client.handler?.onEnd?.();
-      harness.settle();
-      client.isLost = true;
-      probe(1);
-      expect([fates, client.text]).toEqual([['first requeued'], isReset ? '' : '$']);
-    }
-  },
-);
+])('a reply that is %s is requeued when the client closes, with or without a reset', (_what, position) => {
+  for (const isReset of [true, false]) {
+    const { harness, client, fates, send, deliver, probe } = setUp();
+    send('LPOP a', 'LPOP b');
+    deliver('first', position);
+    if (isReset) client.closed();
+    else client.handler?.onEnd?.();
+    harness.settle();
+    client.isLost = true;
+    probe(1);
+    expect([fates, client.text]).toEqual([['first requeued'], isReset ? '' : '$']);
+  }
+});
 
-test('E204 a client that closed only its sending side gets its elements, once probes have shown that it still reads', () => {
+test('a client that closed only its sending side gets its elements, once probes have shown that it still reads', () => {
   const { harness, client, fates, send, deliver, probe } = setUp();
   send('LPOP a', 'LLEN b');
   client.handler?.onEnd?.();
@@ -75,7 +72,7 @@ test('E204 a client that closed only its sending side gets its elements, once pr
   expect([fates, client.text, client.ended]).toEqual([['a acknowledged'], '$3\r\njob\r\n:1\r\n', true]);
 });
 
-test.each([0, 1, 2, 3, 4])('E204 the shortest reply is requeued if a reset follows probe %i', (probes) => {
+test.each([0, 1, 2, 3, 4])('the shortest reply is requeued if a reset follows probe %i', (probes) => {
   const { client, fates, send, deliver, probe } = setUp('');
   send('LPOP a');
   client.handler?.onEnd?.();
@@ -89,7 +86,7 @@ test.each([0, 1, 2, 3, 4])('E204 the shortest reply is requeued if a reset follo
 test.each([
   ['is gone', 'requeued'],
   ['still reads', 'acknowledged'],
-])('E204 a blocked client that %s, and whose stream is paused, has its element %s', (state, fate) => {
+])('a blocked client that %s, and whose stream is paused, has its element %s', (state, fate) => {
   const { harness, client, fates, send, deliver, probe } = setUp();
   send('BLPOP q 0');
   harness.settle();
@@ -104,7 +101,7 @@ test.each([
   expect(fates).toEqual([`q ${fate}`]);
 });
 
-test('E204 a reply for a socket that has failed is requeued, even before the stream reports its end', () => {
+test('a reply for a socket that has failed is requeued, even before the stream reports its end', () => {
   const { client, fates, send, deliver } = setUp();
   send('LPOP a');
   client.isLost = true;
@@ -112,7 +109,7 @@ test('E204 a reply for a socket that has failed is requeued, even before the str
   expect([fates, client.text]).toEqual([['a requeued'], '']);
 });
 
-test('E204 a pop is requeued if the close is reported right after its result, in the same turn of the event loop', () => {
+test('a pop is requeued if the close is reported right after its result, in the same turn of the event loop', () => {
   const { harness, client, fates, send } = setUp();
   const jobs: (() => void)[] = [];
   Object.assign(harness.time, { afterEvent: (run: () => void) => void jobs.push(run) });
@@ -128,7 +125,7 @@ test('E204 a pop is requeued if the close is reported right after its result, in
   expect([fates, client.text]).toEqual([['requeued'], '']);
 });
 
-test('E204 a reply that was written in part is requeued', () => {
+test('a reply that was written in part is requeued', () => {
   const { client, fates, send, deliver } = setUp('x'.repeat(300_000), false);
   send('LPOP a');
   deliver('a');
@@ -137,7 +134,7 @@ test('E204 a reply that was written in part is requeued', () => {
   expect(fates).toEqual(['a requeued']);
 });
 
-test('E204 a reply that the stream still holds is not acknowledged yet, and is never requeued', () => {
+test('a reply that the stream still holds is not acknowledged yet, and is never requeued', () => {
   const { harness, client, fates, send, deliver } = setUp('job', false);
   send('LPOP a');
   deliver('a');
@@ -152,7 +149,7 @@ test('E204 a reply that the stream still holds is not acknowledged yet, and is n
   expect(fates).toEqual(['a acknowledged', 'b acknowledged']);
 });
 
-test('E281 a reply that is larger than the output limit is delivered', () => {
+test('a reply that is larger than the output limit is delivered', () => {
   const { harness, client, fates, send, deliver } = setUp('x'.repeat(5000), true, { outputBytesMax: 4096 });
   send('LPOP a');
   deliver('a');

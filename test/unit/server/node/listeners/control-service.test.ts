@@ -94,7 +94,7 @@ test('a server without a cluster answers hello, init and found, and rejects a jo
   expect(calls).toEqual(['hello', 'init', 'bootstrap']);
 });
 
-test('E118 a member rejects another init, naming its cluster', () => {
+test('a member rejects another init, naming its cluster', () => {
   const reply = service({ clusterNode: memberOf() }).ask('init', INIT);
   expect(reply).toMatchObject({ code: 'ALREADY_INITIALIZED' });
   expect(JSON.stringify(reply)).toContain('cluster-a');
@@ -110,7 +110,7 @@ test('a member answers hello with its cluster, and a join with id and state', ()
   });
 });
 
-test('E48 a member accepts the genesis of its own cluster again, and no claim or genesis of another one', () => {
+test('a member accepts the genesis of its own cluster again, and no claim or genesis of another one', () => {
   const { ask } = service({ clusterNode: memberOf() });
   expect(ask('bootstrap', bootstrapStep('genesis'))).toEqual({ accepted: true, reason: '' });
   expect(ask('bootstrap', bootstrapStep('genesis', makeState(3, 4, 3, 'cluster-b')))).toMatchObject({
@@ -121,7 +121,7 @@ test('E48 a member accepts the genesis of its own cluster again, and no claim or
   expect(JSON.stringify(claimed)).toContain('cluster-a');
 });
 
-test('E100 a caller with an address that can’t be dialed is rejected, and nothing about it is stored', () => {
+test('a caller with an address that can’t be dialed is rejected, and nothing about it is stored', () => {
   const { ask } = service({ clusterNode: memberOf() });
   const good = makeInstance(9);
   for (const peer of ['', 'x', 'host', 'host:99999', 'a b:1']) {

@@ -377,7 +377,7 @@ test('a script can publish a large message', () => {
   expect(sizes).toEqual([1e7 + 13]);
 });
 
-test("E316 a set operation stops once its result is much larger than the shard's free memory", () => {
+test("a set operation stops once its result is much larger than the shard's free memory", () => {
   const mib = 1024 * 1024;
   const d = new TypesDriver();
   const setLimits = (version: number, limits = DEFAULT_WORK_LIMITS): Shown =>

@@ -92,7 +92,7 @@ test('items that were loaded from a snapshot are evicted by their ages in the sn
 });
 
 describe('evict', () => {
-  it('E92 removes the listed items, except a key that was overwritten since it was chosen', () => {
+  it('removes the listed items, except a key that was overwritten since it was chosen', () => {
     const log = new Log();
     log.apply(setBudget({ version: 1, bytesMax: 1000, itemsMax: 0 }));
     log.apply(cmd.set('a', '1'), cmd.set('b', '2'), cmd.set('c', '3'), cmd.set('d', '4', { px: 60_000 }));

@@ -80,7 +80,7 @@ describe('setting an expiry', () => {
 });
 
 describe('expired items', () => {
-  test('E91: at the moment of expiry all reads agree, and need the applied time to have reached it', () => {
+  test('at the moment of expiry all reads agree, and need the applied time to have reached it', () => {
     const d = new KvDriver();
     d.run(cmd.set('k', 'v', { px: 100 }));
     const reads = [
@@ -143,7 +143,7 @@ describe('expired items', () => {
 });
 
 describe('reaping', () => {
-  test('E89: an item that was overwritten, persisted or extended after it was found is kept', () => {
+  test('an item that was overwritten, persisted or extended after it was found is kept', () => {
     const d = new KvDriver();
     for (const key of ['again', 'persisted', 'prolonged', 'dead']) d.run(cmd.set(key, 'v', { px: 10 }));
     const chosen = dueForReap(d.kv, d.nowMs + 10, 100);
@@ -198,7 +198,7 @@ describe('reaping', () => {
   });
 });
 
-test('E90 replay after a checkpoint revives no key, loses none early, and changes no expiry', () => {
+test('replay after a checkpoint revives no key, loses none early, and changes no expiry', () => {
   const d = new KvDriver();
   const keys = ['kept', 'moved', 'cut', 'persisted', 'ending', 'again'];
   const checkpoints: { readonly chunks: Uint8Array[]; readonly length: number }[] = [];
@@ -236,7 +236,7 @@ test('E90 replay after a checkpoint revives no key, loses none early, and change
   expect([d.read(cmd.ttl('ending')), d.read(cmd.ttl('persisted'))]).toEqual([100n, -1n]);
 });
 
-test('E89 a reap with an older version or another hash removes nothing', () => {
+test('a reap with an older version or another hash removes nothing', () => {
   const d = new KvDriver();
   d.run(cmd.set('k', 'v', { px: 10 }));
   const [chosen] = dueForReap(d.kv, d.nowMs + 10, 1);

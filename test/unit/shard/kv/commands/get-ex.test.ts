@@ -58,7 +58,7 @@ describe('getEx', () => {
   });
 });
 
-test('E91: expireTime agrees with ttl: -2 if absent or expired, -1 without an expiry, else the time of expiry', () => {
+test('expireTime agrees with ttl: -2 if absent or expired, -1 without an expiry, else the time of expiry', () => {
   const d = new KvDriver();
   d.apply(cmd.set('k', 'v', { px: 100 }), cmd.set('n', 'v'));
   expect(d.read(cmd.expireTime('k'))).toBe(BigInt(d.nowMs + 100));

@@ -10,7 +10,7 @@ function sum(present: string, amount: string, options: Partial<KvOptions> = {}):
   return d.run(cmd.incrByFloat('n', amount));
 }
 
-test('E126 INCRBYFLOAT 0.1 + 0.2 is 0.3 on every replica, from the log and from a snapshot', () => {
+test('INCRBYFLOAT 0.1 + 0.2 is 0.3 on every replica, from the log and from a snapshot', () => {
   const d = new KvDriver();
   expect(d.apply(cmd.incrByFloat('n', '0.1'), cmd.incrByFloat('n', '0.2'))).toEqual(['$0.1', '$0.3']);
   expect(d.read(cmd.get('n'))).toBe('$0.3');

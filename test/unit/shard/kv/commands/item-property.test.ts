@@ -49,7 +49,7 @@ test('the lfu policy tracks access frequency, and querying it does not count as 
   expect(d.read(frequency)).toBe(7n);
 });
 
-test('E435 uses are counted while the shard has no budget, and evicts nothing', () => {
+test('uses are counted while the shard has no budget, and evicts nothing', () => {
   const d = new KvDriver();
   d.kv.setEviction('lfu', 1);
   d.run(cmd.set('k', 'v'));
@@ -57,7 +57,7 @@ test('E435 uses are counted while the shard has no budget, and evicts nothing', 
   expect(d.read(call('object|freq', 'freq', 'k'))).toBe(1n);
 });
 
-test('E436 a read in a write transaction counts as a use', () => {
+test('a read in a write transaction counts as a use', () => {
   const d = withBudget();
   d.kv.setEviction('lfu', 1);
   d.run(cmd.transaction([cmd.get('k'), cmd.set('other', '1')]));

@@ -81,7 +81,7 @@ test.each([
   ...['xgroup destroy stream g', 'get text', 'getrange text 1 -1', 'bitcount text', 'bitpos text 0'],
   ...['list', 'hash', 'set', 'zset', 'stream', 'text'].map((key) => `dump ${key}`),
   ...['copy zset d', 'rename zset d', 'del list hash set zset stream text'],
-])('E332 %s', (text) => expectToFinish(command(text)));
+])('%s', (text) => expectToFinish(command(text)));
 
 test.each([
   'xreadgroup group new c streams stream >',
@@ -89,14 +89,14 @@ test.each([
   `xautoclaim stream g other 0 0 count ${COUNT}`,
   'xgroup delconsumer stream g c',
   'xreadgroup group g other claim 0 streams stream >',
-])('E332 %s', (text) => expectToFinish(command(text), JOURNAL_BYTES));
+])('%s', (text) => expectToFinish(command(text), JOURNAL_BYTES));
 
-test.each(['delref', 'acked'])('E332 xtrim with %s', (policy) =>
+test.each(['delref', 'acked'])('xtrim with %s', (policy) =>
   expectToFinish(command(`xtrim stream maxlen 0 ${policy}`), JOURNAL_BYTES + 1000),
 );
 
 test.each(['sdiff set', 'sdiff long', 'zdiffstore d 151 zset', 'sunion set', 'sinter set'])(
-  'E333 %s with many small sets',
+  '%s with many small sets',
   (text) => expectToFinish(command(text, SMALL_KEYS), 1200 * SMALL_KEYS.length),
 );
 
@@ -105,4 +105,4 @@ test.each([
   'sort_ro set by w:* get h:*->f',
   'geosearch zset frommember m0 bybox 9 9 km desc withcoord withdist',
   'georadiusbymember zset m0 9 km storedist d',
-])('E332 %s', (text) => expectToFinish(command(text), 40 * COUNT));
+])('%s', (text) => expectToFinish(command(text), 40 * COUNT));

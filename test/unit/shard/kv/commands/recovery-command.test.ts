@@ -43,7 +43,7 @@ const EXPIRED = [Tag.error, KvError.sessionExpired];
 const one = [Tag.int, 0, 0, 0, 0, 0, 0, 0, 1];
 const two = [Tag.int, 0, 0, 0, 0, 0, 0, 0, 2];
 
-test('E124 all sessions from before the recovery are rejected, even after a snapshot; new ones are accepted', () => {
+test('all sessions from before the recovery are rejected, even after a snapshot; new ones are accepted', () => {
   const kv = createKv(OPTIONS);
   expect(apply(kv, 1, 1, NOW_MS, incr(9, NOW_MS))).toEqual(one);
   expect(apply(kv, 2, 1, NOW_MS, incr(9, NOW_MS))).toEqual(one);
@@ -78,7 +78,7 @@ test("a recovery goes by the session clock, which may be far ahead of the shard'
   expect(apply(kv, 3, 1, NOW_MS, incr(9, kv.sessionClockMs))).toEqual(one);
 });
 
-test('E124 every feed reader must reload the whole state, whatever its position', () => {
+test('every feed reader must reload the whole state, whatever its position', () => {
   const kv = createKv(OPTIONS);
   apply(kv, 1, 1, NOW_MS, cmd.set('a', '1'));
   const common = kv.feed.newest;
@@ -94,7 +94,7 @@ test('E124 every feed reader must reload the whole state, whatever its position'
   expect(kv.feed.read({ index: 2, term: 1000, version: 1 }, 1024, out)).toMatchObject({ kind: 'changes' });
 });
 
-test('E257 the first timestamped entry of each history skips versions, with or without a snapshot in between', () => {
+test('the first timestamped entry of each history skips versions, with or without a snapshot in between', () => {
   const kv = createKv(OPTIONS);
   apply(kv, 1, 1, NOW_MS, cmd.set('a', '1'));
   kv.apply(2, HISTORY_TERMS, new Uint8Array(0), null);

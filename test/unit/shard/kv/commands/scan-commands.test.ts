@@ -123,7 +123,7 @@ describe('a page of keys', () => {
       expect(d.read(command)).toBe('-ERR syntax error');
   });
 
-  test('E91: expired keys are not listed, and a key that has expired only by the clock needs a later applied time', () => {
+  test('expired keys are not listed, and a key that has expired only by the clock needs a later applied time', () => {
     const d = filled(10, 100);
     d.run(cmd.set('lives', 'v'));
     expect(page(d, 0, 20).keys).toHaveLength(11);

@@ -21,7 +21,7 @@ function shardWith(limit: Uint8Array, lastSlot = 16_383): KvDriver {
 describe.each([
   ['its shard', BUDGET, '-outOfMemory'],
   ['a prefix', setRules(1, { 'full:': { bytesMax: 1 } }), '-prefixFull'],
-])('E301 a script that exceeds the memory of %s', (_what, limit, error) => {
+])('a script that exceeds the memory of %s', (_what, limit, error) => {
   test.each([
     ['after its first write', evalCommand(`redis.call('GETDEL', 'job') ${STORE}`)],
     ['in a transaction', cmd.transaction([evalCommand(STORE), call('del', 'job')])],
@@ -32,11 +32,11 @@ describe.each([
   });
 });
 
-test('E301 as in Redis, a script can catch the OOM error of its first write', () => {
+test('as in Redis, a script can catch the OOM error of its first write', () => {
   expect(shardWith(BUDGET).run(evalCommand(`return ${STORE}.err:sub(1, 3)`))).toBe('=$3\r\nOOM\r\n');
 });
 
-describe('E341 a script that runs out of memory names the cause', () => {
+describe('a script that runs out of memory names the cause', () => {
   const withCharge = (d: KvDriver, charge: number): KvDriver => {
     Object.defineProperty((d.kv as unknown as { state: object }).state, 'charge', { get: () => charge });
     return d;

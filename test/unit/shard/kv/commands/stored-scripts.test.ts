@@ -16,7 +16,7 @@ const byDigest = (source: string): Uint8Array => evalCommand(source, [], [], { w
 const store = (script: Script, withText = true): Uint8Array =>
   encoded((w) => encodeStoreScript(w, script, withText));
 
-test('E199 a stored script runs by its digest, even after FLUSHALL and on a replica that got a snapshot', () => {
+test('a stored script runs by its digest, even after FLUSHALL and on a replica that got a snapshot', () => {
   const d = new KvDriver(OPTIONS);
   expect(d.apply(byDigest(INCR), store(scriptOf(INCR), false))).toEqual(['-scriptMissing', 0n]);
   const hashBefore = d.kv.stateHash();

@@ -110,7 +110,7 @@ describe('incrby', () => {
     expect(d.read(cmd.get('n'))).toBe('$-2');
   });
 
-  test('E126: sums are exact up to the int64 limits, and an overflow changes nothing', () => {
+  test('sums are exact up to the int64 limits, and an overflow changes nothing', () => {
     const d = new KvDriver();
     const max = 2n ** 63n - 1n;
     const min = -(2n ** 63n);
@@ -127,7 +127,7 @@ describe('incrby', () => {
     expect(d.run(cmd.incrby('m', -1n))).toBe('-overflow');
   });
 
-  test('E126: sums are exact around 2^53, where doubles are not', () => {
+  test('sums are exact around 2^53, where doubles are not', () => {
     const d = new KvDriver();
     for (const start of [2n ** 53n - 2n, -(2n ** 53n) + 2n, 10n ** 15n - 1n, -(10n ** 15n)]) {
       for (const delta of [1n, -1n, 3n, -3n, 2n ** 53n, -(2n ** 53n)]) {

@@ -45,7 +45,7 @@ function expectSameReplicas({ kv, log }: KvDriver): void {
   expect(loadedFrom(chunksOf(kv), OPTIONS).stateHash()).toBe(kv.stateHash());
 }
 
-test('E251 TIME increases with every script of an entry, also in reads and transactions', () => {
+test('TIME increases with every script of an entry, also in reads and transactions', () => {
   const d = shard();
   const reads = cmd.transaction([READ_TIME, READ_TIME], [['k', 0]], true);
   const all = numbersOf(...d.apply(TIME, READ_TIME, TIME, cmd.transaction([TIME, READ_TIME]), reads, TIME));
@@ -55,7 +55,7 @@ test('E251 TIME increases with every script of an entry, also in reads and trans
   expectSameReplicas(d);
 });
 
-test('E251 TIME keeps increasing after a millisecond is used up, after a snapshot, and under a slower leader', () => {
+test('TIME keeps increasing after a millisecond is used up, after a snapshot, and under a slower leader', () => {
   const d = shard();
   const all = numbersOf(...d.apply(...times(2500, () => TIME)));
   d.kv = loadedFrom(chunksOf(d.kv), OPTIONS);
@@ -70,7 +70,7 @@ test('the last three digits of TIME vary, although entries have whole millisecon
   expect(new Set(digits).size).toBeGreaterThan(150);
 });
 
-test('E252 TIME follows a wall clock that was set back, but not the jitter of its offset', () => {
+test('TIME follows a wall clock that was set back, but not the jitter of its offset', () => {
   const d = shard();
   const at = (aheadMs: number): number[] =>
     numbersOf(...d.applyEntry(withWallOffset(encodeEntry(NOW_MS, [TIME]), { ...NO_WALL_OFFSET, aheadMs })));
@@ -89,7 +89,7 @@ test('a read outside the log gets a later time than all scripts before it, and c
   expect(d.kv.stateHash()).toBe(hash);
 });
 
-test('E253 every script gets its own random numbers, whether it writes, reads or fails', () => {
+test('every script gets its own random numbers, whether it writes, reads or fails', () => {
   const d = shard({ readSalt: 77 });
   const [write, read] = [evalCommand(DRAW), evalCommand(DRAW, [], [], { isRead: true })];
   const failing = evalCommand("redis.call('SET', 'k', 1) return error(math.random(1e9))");
@@ -103,7 +103,7 @@ test('E253 every script gets its own random numbers, whether it writes, reads or
   expectSameReplicas(d);
 });
 
-test('E253 shards, and the reads of two replicas, get different random numbers at the same time', () => {
+test('shards, and the reads of two replicas, get different random numbers at the same time', () => {
   const read = evalCommand(DRAW, [], [], { isRead: true });
   expect(shard().run(evalCommand(DRAW))).not.toBe(shard({ firstSlot: 1 }).run(evalCommand(DRAW)));
   expect(shard({ readSalt: 1 }).read(read)).not.toBe(shard({ readSalt: 2 }).read(read));
@@ -115,7 +115,7 @@ test.each([
   "redis.call('ZRANDMEMBER', 'z')",
   "redis.call('RANDOMKEY')",
   "error(redis.call('SPOP', 's'))",
-])('E253 %s varies between the scripts of an entry that changes nothing', (expression) => {
+])('%s varies between the scripts of an entry that changes nothing', (expression) => {
   const d = shard();
   for (let i = 0; i < 100; i++)
     d.apply(call('sadd', 's', i), call('hset', 'h', i, i), call('zadd', 'z', i, i), cmd.set(`k${i}`, 'v'));
@@ -147,21 +147,18 @@ test.each([
   ['a limit', "redis.call('SETRANGE', 'k', 1e9, 'x')"],
   ['a limit of the interpreter', "string.find('a', ('a'):rep(300000))"],
   ['its budget', 'while true do end'],
-])(
-  "E253 a script that is rolled back by %s doesn't pass its random numbers on to the next",
-  (_what, code) => {
-    const options = { limits: { requestStepsMax: 100_000, stepsPerElement: 0 } };
-    const toss = (onTails: string): boolean[] =>
-      shard(options)
-        .apply(...times(100, () => evalCommand(`if math.random() < 0.1 then ${onTails} end return 1`)))
-        .map((result) => numbersOf(result)[0] === 1);
-    const expected = toss('return 0');
-    expect(new Set(expected).size).toBe(2);
-    expect(toss(code)).toEqual(expected);
-  },
-);
+])("a script that is rolled back by %s doesn't pass its random numbers on to the next", (_what, code) => {
+  const options = { limits: { requestStepsMax: 100_000, stepsPerElement: 0 } };
+  const toss = (onTails: string): boolean[] =>
+    shard(options)
+      .apply(...times(100, () => evalCommand(`if math.random() < 0.1 then ${onTails} end return 1`)))
+      .map((result) => numbersOf(result)[0] === 1);
+  const expected = toss('return 0');
+  expect(new Set(expected).size).toBe(2);
+  expect(toss(code)).toEqual(expected);
+});
 
-test('E254 a prepared part keeps its time and random numbers, which no other script gets', () => {
+test('a prepared part keeps its time and random numbers, which no other script gets', () => {
   const d = shard();
   const store = (key: string): Uint8Array =>
     evalCommand(`${NOW} local n = now + math.random(1e9) redis.call('SET', KEYS[1], n) return {now, n}`, [
@@ -178,7 +175,7 @@ test('E254 a prepared part keeps its time and random numbers, which no other scr
   expectSameReplicas(d);
 });
 
-test("E251 a key's image carries its shard's time to a shard whose clock is behind", () => {
+test("a key's image carries its shard's time to a shard whose clock is behind", () => {
   const [source, target] = [shard(), shard()];
   source.nowMs += 300;
   const [before = 0] = numbersOf(source.run(TIME));

@@ -99,7 +99,7 @@ describe('transaction', () => {
     expect(driver.run(cmd.get('n'))).toBe('$2');
   });
 
-  it('E284 applies nothing if its results exceed the size limit', () => {
+  it('applies nothing if its results exceed the size limit', () => {
     const driver = new KvDriver({ valueBytesMax: 40 * 1024 * 1024 });
     driver.run(cmd.set('large', new Uint8Array(35 * 1024 * 1024)));
     const get = cmd.get('large');

@@ -42,7 +42,7 @@ function copyOf(kv: Kv, into: Kv): Kv {
 }
 
 describe('raiseVersion', () => {
-  it('E125 stops a build that does not know the version, before anything of it is applied', () => {
+  it('stops a build that does not know the version, before anything of it is applied', () => {
     const kv = older();
     apply(kv, 1, cmd.set('a', '1'));
     expect(() => apply(kv, 2, raise(8), cmd.set('a', '2'))).toThrow(UnknownVersionError);
@@ -61,7 +61,7 @@ describe('raiseVersion', () => {
     expect(a.clusterVersion).toBe(8);
   });
 
-  it('E125 is part of snapshots; a build that does not know the version rejects the snapshot and keeps its state', () => {
+  it('is part of snapshots; a build that does not know the version rejects the snapshot and keeps its state', () => {
     const kv = newer();
     apply(kv, 1, raise(8), cmd.set('a', '1'));
     const copy = copyOf(kv, newer());

@@ -38,7 +38,7 @@ test.each(
     'a transaction': cmd.transaction([cmd.get('k'), cmd.set('k', 'v', { pxAt: AT_MS })], [['k', 1]]),
     'a script': evalCommand(`redis.call('PEXPIREAT', 'k', '${AT_MS}')`),
   }),
-)('E127 an absolute expiry uses the wall clock in %s', (_name, command) => {
+)('an absolute expiry uses the wall clock in %s', (_name, command) => {
   const d = shard();
   applyAhead(d, command);
   expect(d.read(cmd.ttl('k'))).toBe(5000n);

@@ -94,7 +94,7 @@ describe('events', () => {
     expect(d.kv.feed.version).toBe(d.kv.lastVersion);
   });
 
-  test('E89 a reaped item has an event of kind expired, and one that was overwritten before has none', () => {
+  test('a reaped item has an event of kind expired, and one that was overwritten before has none', () => {
     const d = new KvDriver();
     d.apply(cmd.set('dead', '1', { px: 10 }), cmd.set('again', '2', { px: 10 }));
     const w = new ByteWriter();
@@ -106,7 +106,7 @@ describe('events', () => {
     expect(toldSince(d.kv, from)).toEqual(['3 set again', '4 expired dead']);
   });
 
-  test('E92 an evicted item has an event, and one that has another version by then has none', () => {
+  test('an evicted item has an event, and one that has another version by then has none', () => {
     const d = new KvDriver();
     d.apply(cmd.set('a', '1'), cmd.set('b', '2'));
     const names = ['a', 'b'].map((key, i) => {
@@ -127,7 +127,7 @@ describe('events', () => {
     expect(d.kv.itemOf(names[1]?.hash as number, 2, new Item())).toBe(false);
   });
 
-  test('E69 a write that is retried in its session has one event', () => {
+  test('a write that is retried in its session has one event', () => {
     const d = new KvDriver();
     const write = cmd.inSession(cmd.incrby('n', 1n), { sequence: 1 });
     d.apply(write);

@@ -34,7 +34,7 @@ function tagged(tag: ConnectionTag, request: Uint8Array): Uint8Array {
   return w.take();
 }
 
-test('E419 every read gets the same stored reply on a replica that was loaded from a snapshot', () => {
+test('every read gets the same stored reply on a replica that was loaded from a snapshot', () => {
   const leader = new KvDriver();
   const reads = EXAMPLES.filter(
     ({ command, succeeds }) => succeeds && !command.isWrite && command.keys.length > 0,
@@ -99,7 +99,7 @@ function randomRequest(prng: Prng, grantedMs: number, position: number): Uint8Ar
   return w.take();
 }
 
-test('E419 random and damaged requests never throw, and leave replicas and their snapshots equal', () => {
+test('random and damaged requests never throw, and leave replicas and their snapshots equal', () => {
   const options = { limits: { longReplyBytesMax: 256, sessionsMax: 16 } };
   for (let seed = 1; seed <= seedsToPlay(4, 200); seed++) {
     const prng = new Prng(seed);

@@ -74,7 +74,7 @@ describe('a retried write', () => {
 });
 
 describe('sequences', () => {
-  it('E109: with 5, 6 and 7 in flight, 5 is lost and retried much later: each is applied once', () => {
+  it('with 5, 6 and 7 in flight, 5 is lost and retried much later: each is applied once', () => {
     const d = new KvDriver();
     for (const sequence of [6, 7]) d.run(incr(sequence, 5));
     for (let sequence = 8; sequence < 8 + SESSION_WINDOW - 3; sequence++) d.run(incr(sequence, 5));
@@ -86,7 +86,7 @@ describe('sequences', () => {
     expect(value(d)).toBe(`$${SESSION_WINDOW}`);
   });
 
-  it('E109: a full window rejects new writes, accepts retries, and moves on as replies are acknowledged', () => {
+  it('a full window rejects new writes, accepts retries, and moves on as replies are acknowledged', () => {
     const d = new KvDriver();
     for (let sequence = 1; sequence <= SESSION_WINDOW; sequence++) d.run(incr(sequence));
     const before = d.kv.stateHash();
@@ -129,7 +129,7 @@ describe('sequences', () => {
 });
 
 describe('a session', () => {
-  it('E109: expires after ten minutes, and then rejects the retry', () => {
+  it('expires after ten minutes, and then rejects the retry', () => {
     const d = new KvDriver();
     for (; d.nowMs <= 1_600_000; d.nowMs += 30_000) expect(d.run(incr(1))).toBe(1n);
     expect([d.run(incr(1)), d.run(incr(2))]).toEqual(['-sessionExpired', '-sessionExpired']);
@@ -178,7 +178,7 @@ describe('a snapshot', () => {
     return d;
   }
 
-  it('E57: contains the sessions: a write that is retried after a restore is not applied twice', () => {
+  it('contains the sessions: a write that is retried after a restore is not applied twice', () => {
     const d = busy();
     const last = cmd.inSession(cmd.incrby('n4', 1n), { session: 39, sequence: 40, lowestPending: 37 });
     const reply = d.run(last);

@@ -51,7 +51,7 @@ class Shard {
 const resumed = (tag: ConnectionTag, attempt = 2): ConnectionTag =>
   Object.assign(new ConnectionTag(), tag, { attempt });
 
-describe('E206 a user holds less than is free', () => {
+describe('a user holds less than is free', () => {
   it('in sessions, of either kind, and nodes have their own capacity', () => {
     const shard = new Shard();
     const openAll = (owner: number): number => {
@@ -80,7 +80,7 @@ describe('E206 a user holds less than is free', () => {
   });
 });
 
-it("E317 a user's oldest commands wait for each other's replies, and not for later ones", () => {
+it("a user's oldest commands wait for each other's replies, and not for later ones", () => {
   const shard = new Shard();
   const { sessions } = shard;
   shard.fill(shard.open(ANN), BYTES_MAX / 2);
@@ -101,7 +101,7 @@ it("E317 a user's oldest commands wait for each other's replies, and not for lat
   expect(sessions.roomError(shard.open(BOB), 0, true)).toBe(KvError.repliesFull);
 });
 
-describe('E109 a closed session', () => {
+describe('a closed session', () => {
   it('frees its replies and its quota at once, and rejects its late writes', () => {
     const shard = new Shard();
     const session = shard.open(ANN);

@@ -16,7 +16,7 @@ test.each([
   ['SET with GET', cmd.set('k', 'new', { flags: 'get' })],
   ['a transaction', cmd.transaction([cmd.get('k'), call('del', 'k')])],
   ['a script', evalCommand("return redis.call('GETDEL', KEYS[1])", ['k'])],
-])('E202 the whole reply of %s is kept, also in a checkpoint', (_what, command) => {
+])('the whole reply of %s is kept, also in a checkpoint', (_what, command) => {
   const d = new RuleDriver();
   d.run(cmd.set('k', TEXT));
   const reply = d.run(ofNode(command, 1));
@@ -27,7 +27,7 @@ test.each([
   expect(d.run(ofNode(RESOLVE, 1))).toEqual(reply);
 });
 
-test('E309 a reply of several megabytes is kept beside shorter ones, and is checkpointed in pieces', () => {
+test('a reply of several megabytes is kept beside shorter ones, and is checkpointed in pieces', () => {
   const d = new RuleDriver();
   const sizes = [1000, 3.5 * MIB, 2000, 1.5 * MIB, 3000];
   const replies = sizes.map((bytes, i) => {
@@ -89,7 +89,7 @@ function filled(): KvDriver {
   return d;
 }
 
-test('E206 while the store is full, pops are rejected and remove nothing, until replies are released', () => {
+test('while the store is full, pops are rejected and remove nothing, until replies are released', () => {
   const d = filled();
   const replace = cmd.set('k', TEXT, { flags: 'get' });
   for (const command of [
@@ -109,7 +109,7 @@ test('E206 while the store is full, pops are rejected and remove nothing, until 
   expect(d.run(ofNode(cmd.getDel('k'), 5, { lowestPending: 5 }))).toBe(`$${TEXT}`);
 });
 
-test('E206 a silent session that fills the store blocks no other owner, and loses its replies after a minute', () => {
+test('a silent session that fills the store blocks no other owner, and loses its replies after a minute', () => {
   const d = filled();
   expect(d.run(ofNode(cmd.getDel('k'), 1, { session: 78, owner: 78 }))).toBe(`$${TEXT}`);
   for (const stepMs of [LONG_REPLY_STORED_MS / 2, LONG_REPLY_STORED_MS / 2]) {
@@ -122,7 +122,7 @@ test('E206 a silent session that fills the store blocks no other owner, and lose
   expect(loadedFrom(chunksOf(d.kv)).stateHash()).toBe(d.kv.stateHash());
 });
 
-test("E317 a client's oldest pending pop doesn't wait for the replies that it keeps from being released", () => {
+test("a client's oldest pending pop doesn't wait for the replies that it keeps from being released", () => {
   const d = new KvDriver(SMALL);
   const pop = (key: string, sequence: number): Uint8Array =>
     cmd.inSession(cmd.getDel(key), { sequence, lowestPending: 1 });
@@ -136,7 +136,7 @@ test("E317 a client's oldest pending pop doesn't wait for the replies that it ke
   ]);
 });
 
-test("E288 a node's pops that were sent before it saw a rejection are rejected too, even if there is room again", () => {
+test("a node's pops that were sent before it saw a rejection are rejected too, even if there is room again", () => {
   const d = filled();
   const pop = cmd.getDel('k');
   expect(d.run(ofNode(pop, 2))).toBe('-repliesFull');

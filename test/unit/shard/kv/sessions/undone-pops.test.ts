@@ -83,7 +83,7 @@ test('the commands that can be undone are the plain pops', () => {
   expect(new Set(marked.map(({ name }) => name))).toEqual(new Set(POPS.map(([pop]) => pop.split(' ')[0])));
 });
 
-test.each(POPS)('E204 E205 %s is undone exactly, in its database', (pop, fill, show) => {
+test.each(POPS)('%s is undone exactly, in its database', (pop, fill, show) => {
   const d = new RuleDriver();
   const inDatabase = (line: string): Uint8Array => cmd.inDatabase(3, request(line));
   const contents = (): Uint8Array => resultOf(d, inDatabase(show));
@@ -104,7 +104,7 @@ test.each([
   ['lpop q 22', 'rpush', LIST[1]],
   ['lmpop 2 none q right count 22', 'rpush', LIST[1]],
   ['zmpop 1 q max count 22', 'zadd', SORTED_SET[1]],
-])('E370 %s is undone in pieces if it is long, also after a checkpoint', (pop, push, show) => {
+])('%s is undone in pieces if it is long, also after a checkpoint', (pop, push, show) => {
   const d = new RuleDriver();
   const ELEMENT_BYTES = 100_000;
   for (let i = 0; i < 24; i++)
@@ -138,7 +138,7 @@ test('a pop is rejected with an error of its own while the unacknowledged pops a
   expect([d.run(ofNode(request('lpop q'), 1)), d.read(request('llen q'))]).toEqual(['-popsFull', 4n]);
 });
 
-test('E204 elements are requeued despite a full prefix, a full shard or the work budget', () => {
+test('elements are requeued despite a full prefix, a full shard or the work budget', () => {
   const d = new RuleDriver(REDELIVERS, {
     sliceSteps: 1e9,
     limits: { requestStepsMax: 400_000, stepsPerElement: 0, paidStepsPerMs: 1e9 },
@@ -153,7 +153,7 @@ test('E204 elements are requeued despite a full prefix, a full shard or the work
   expect(d.run(request('set q2 v'))).toBe('-prefixFull');
 });
 
-test('E204 a newer score, and a key of another type, are left alone', () => {
+test('a newer score, and a key of another type, are left alone', () => {
   const d = new RuleDriver(REDELIVERS);
   d.apply(request('zadd q 1 a'), request('rpush q2 a'));
   resultOf(d, ofNode(request('zpopmin q'), 1));
@@ -163,7 +163,7 @@ test('E204 a newer score, and a key of another type, are left alone', () => {
   expect([d.read(request('zcount q 5 5')), d.read(cmd.get('q2'))]).toEqual([1n, '$text']);
 });
 
-test('E205 unacknowledged pops return in order, once, even after a checkpoint, and the node then finds them not applied', () => {
+test('unacknowledged pops return in order, once, even after a checkpoint, and the node then finds them not applied', () => {
   const d = new RuleDriver(REDELIVERS);
   d.run(request(LIST[0]));
   for (const sequence of [1, 2, 3]) resultOf(d, ofNode(request('lpop q'), sequence));
@@ -181,7 +181,7 @@ test('E205 unacknowledged pops return in order, once, even after a checkpoint, a
   expect(d.read(request(LIST[1]))).toEqual(['$a', '$c', '$d']);
 });
 
-test('E205 a node that was active meanwhile keeps its pops, and they outlive its session', () => {
+test('a node that was active meanwhile keeps its pops, and they outlive its session', () => {
   const d = new RuleDriver(REDELIVERS);
   d.run(request(LIST[0]));
   resultOf(d, ofNode(request('lpop q'), 1));
@@ -192,7 +192,7 @@ test('E205 a node that was active meanwhile keeps its pops, and they outlive its
   expect(redeliver(d)).toBe(1n);
 });
 
-test('E205 only a plain pop of a node that took something from a key with the rule is recorded', () => {
+test('only a plain pop of a node that took something from a key with the rule is recorded', () => {
   const d = new RuleDriver({ ...REDELIVERS, 'q:': { ttlMs: 1000 } });
   d.apply(
     request('rpush q a b c d e'),
@@ -349,7 +349,7 @@ test.each([[[16, 0, 0, 0]], [[0, 4, 0, 0]], [[0, 0, 0, 1, 113, 0, 0, 0, 9]]])(
   },
 );
 
-test('E261 a rebuilt shard undoes all pops in order, even if they are large or stranded and their key is sealed', () => {
+test('a rebuilt shard undoes all pops in order, even if they are large or stranded and their key is sealed', () => {
   const d = new RuleDriver(REDELIVERS);
   const elements = Array.from({ length: 20_000 }, (_, i) => `e${i}`);
   d.apply(call('rpush', 'q', ...elements));

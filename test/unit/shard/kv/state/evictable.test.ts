@@ -57,7 +57,7 @@ function takeLeases(d: TypesDriver, prefix: string): string[] {
 }
 
 describe('leases', () => {
-  it.each(POLICIES)('E451 %s evicts everything else, and then nothing', (policy) => {
+  it.each(POLICIES)('%s evicts everything else, and then nothing', (policy) => {
     const d = evicting(policy);
     const leases = takeLeases(d, 'lease');
     for (const key of names('page', 100)) d.do(`set ${key} value ex 100`);
@@ -66,7 +66,7 @@ describe('leases', () => {
     expect(d.kv.evictor?.isSearching).toBe(false);
   });
 
-  it('E451 a command that names one skips it, also after a snapshot', () => {
+  it('a command that names one skips it, also after a snapshot', () => {
     const d = evicting('lru');
     const leases = takeLeases(d, 'lease');
     const all: ItemRef[] = [];
@@ -75,7 +75,7 @@ describe('leases', () => {
     expect([existing(d, leases), loadedFrom(chunksOf(d.kv)).evictableBytes('lru')]).toEqual([3, 0]);
   });
 
-  it('E451 the value that replaces one, one without a TTL and a long value are ordinary keys', () => {
+  it('the value that replaces one, one without a TTL and a long value are ordinary keys', () => {
     const d = evicting('lru');
     takeLeases(d, 'lease');
     d.do('set lease0 result ex 100');
@@ -88,7 +88,7 @@ describe('leases', () => {
   it.each([
     ['in memory', {}],
     ['on disk', { diskBytesMax: 1024 }],
-  ])("E452 count against their prefix's limit, and its rule doesn't evict them %s", (_, tier) => {
+  ])("count against their prefix's limit, and its rule doesn't evict them %s", (_, tier) => {
     const d = evicting('lru', { a: { bytesMax: 1024, eviction: 'lru', ...tier } });
     const taken = names('a', 200).filter((key) => {
       const reply = d.do(`set ${key}`, [LOCK, 'px', 10_000]);
@@ -102,7 +102,7 @@ describe('leases', () => {
 });
 
 describe('the volatile policies', () => {
-  it('E453 volatile-ttl evicts the keys that expire soonest, however old or busy they are', () => {
+  it('volatile-ttl evicts the keys that expire soonest, however old or busy they are', () => {
     const d = evicting('volatile-ttl');
     const [counters, pages] = [names('quota', 200), names('page', 3000)];
     for (const key of counters) d.do(`set ${key} 7 ex ${48 * 3600}`);
@@ -114,7 +114,7 @@ describe('the volatile policies', () => {
     expect([existing(d, counters), existing(d, pages)]).toEqual([200, 1000]);
   });
 
-  it('E453 volatile-ttl keeps its order if most pages have no key that expires', () => {
+  it('volatile-ttl keeps its order if most pages have no key that expires', () => {
     const d = evicting('volatile-ttl');
     for (let i = 0; i < 60; i++) d.do('mset', names(`user${i}:`, 2000));
     const [counters, pages] = [names('quota', 40), names('page', 300)];
@@ -124,14 +124,14 @@ describe('the volatile policies', () => {
     expect([existing(d, counters), existing(d, pages)]).toEqual([40, 150]);
   });
 
-  it('E453 volatile-ttl values the keys of an idle shard by the time that they have left', () => {
+  it('volatile-ttl values the keys of an idle shard by the time that they have left', () => {
     const d = evicting('volatile-ttl');
     d.do('set page value ex 3600');
     const valueAt = (nowMs: number): number => Math.round(d.kv.evictor?.marginalValue(nowMs, 1, 1) ?? 0);
     expect([valueAt(5000), valueAt(3_005_000)]).toEqual([3600, 600]);
   });
 
-  it('E453 volatile-lfu evicts the least frequently used keys that expire', () => {
+  it('volatile-lfu evicts the least frequently used keys that expire', () => {
     const d = evicting('volatile-lfu');
     const [lasting, hot, cold] = [names('user', 100), names('hot', 100), names('cold', 1000)];
     for (const key of lasting) d.do(`set ${key} value`);
@@ -145,7 +145,7 @@ describe('the volatile policies', () => {
     expect(d.do('object|freq freq hot1')).toBeTypeOf('bigint');
   });
 
-  it('E453 they still evict beside a cold tier, but never a key that failed to move to disk', () => {
+  it('they still evict beside a cold tier, but never a key that failed to move to disk', () => {
     const d = evicting('volatile-lru', { cold: { diskBytesMax: 1 } });
     const [cold, pages] = [names('cold', 20), names('page', 20)];
     for (const key of cold) d.do(`set ${key} value`);
@@ -202,7 +202,7 @@ describe('the count of evictable bytes', () => {
     return sum;
   }
 
-  it.each([1, 2, 3])('E454 is exact after any change, seed %i', (seed) => {
+  it.each([1, 2, 3])('is exact after any change, seed %i', (seed) => {
     const prng = new Prng(seed);
     const d = new TypesDriver();
     const fields = range(300, (i) => `m${i}`);

@@ -40,7 +40,7 @@ function startCalls(d: TypesDriver, prefix: string): number {
 }
 
 describe('eviction', () => {
-  it.each([20, 50_000, 3_000_000])('E451 skips a result of %i bytes, also after a snapshot', (length) => {
+  it.each([20, 50_000, 3_000_000])('skips a result of %i bytes, also after a snapshot', (length) => {
     const d = cache();
     d.apply(set('result', resultOf(length)), set('page', 'x'.repeat(length)));
     expect([evictAll(d), d.do('exists result')]).toEqual([1n, 1n]);

@@ -109,7 +109,7 @@ test('the snapshot of an empty state can be loaded', () => {
   expect(loadedFrom(chunks).stateHash()).toBe(d.kv.stateHash());
 });
 
-test('E116: a snapshot keeps the old state of items that are overwritten, deleted or flushed while it is read', () => {
+test('a snapshot keeps the old state of items that are overwritten, deleted or flushed while it is read', () => {
   const d = filled(2000);
   const hash = d.kv.stateHash();
   const source = d.kv.snapshot();

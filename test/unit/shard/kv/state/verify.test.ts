@@ -128,7 +128,7 @@ test('one flipped bit of memory is found anywhere, and doesn’t change the stor
   }
 });
 
-test('E93 replicas that applied the same log in different ways store the same hashes', () => {
+test('replicas that applied the same log in different ways store the same hashes', () => {
   const d = new KvDriver();
   for (let i = 0; i < 60; i++) {
     d.nowMs += 10;

@@ -29,7 +29,7 @@ const FORMS = [
 ] as const;
 
 describe.each(FORMS)('a %s collection', (_form, count) => {
-  test('E183 loses its key, expiry and charge with its last element', () => {
+  test('loses its key, expiry and charge with its last element', () => {
     const blocks = liveBlocks();
     const d = new TypesDriver();
     const members = range(count, (i) => `m${i}`);
@@ -56,7 +56,7 @@ describe.each(FORMS)('a %s collection', (_form, count) => {
     expect(liveBlocks()).toBe(blocks);
   });
 
-  test('E184 is the wrong type for GET, nil for MGET, replaced by SET, and can be watched', () => {
+  test('is the wrong type for GET, nil for MGET, replaced by SET, and can be watched', () => {
     const d = new TypesDriver();
     d.fill('list', 'k', count);
     for (const text of [
@@ -76,7 +76,7 @@ describe.each(FORMS)('a %s collection', (_form, count) => {
     expect([d.do('set k v'), d.do('get k'), d.do('llen k')]).toEqual(['OK', '$v', '-wrongType']);
   });
 
-  test('E185 gets no version and no event from a command that changes nothing', () => {
+  test('gets no version and no event from a command that changes nothing', () => {
     const d = new TypesDriver();
     for (const type of TYPES) d.fill(type, type, count);
     const version = d.kv.lastVersion;
@@ -106,7 +106,7 @@ test('a hash gives up its order beyond 512 fields, or with a long value beyond 4
   expect([encodingOf('many'), encodingOf('long')]).toEqual(['$hashtable', '$hashtable']);
 });
 
-test('E349 a hash keeps its order when its sequence numbers run out', () => {
+test('a hash keeps its order when its sequence numbers run out', () => {
   const d = new TypesDriver();
   const fields = range(200, (i) => `m${i}`.padEnd(40, '.'));
   d.do(
@@ -131,7 +131,7 @@ test('E349 a hash keeps its order when its sequence numbers run out', () => {
 test.each([
   ['one field too many', 'new', 'v'],
   ['a long value', 'm7', 'v'.repeat(65)],
-])('E349 a hash that gives up its order for %s keeps its fields', (_why, field, value) => {
+])('a hash that gives up its order for %s keeps its fields', (_why, field, value) => {
   const d = new TypesDriver();
   d.fill('hash', 'h', 512);
   d.do('hset h', [field, value]);
@@ -142,7 +142,7 @@ test.each([
   d.kv.close();
 });
 
-test('E186 a scan returns every persistent field, although the hash becomes a tree and the replica changes', () => {
+test('a scan returns every persistent field, although the hash becomes a tree and the replica changes', () => {
   const d = new TypesDriver();
   d.fill('hash', 'h', 100);
   const scan = (cursor: string): [string, string[]] =>
@@ -162,7 +162,7 @@ test('E186 a scan returns every persistent field, although the hash becomes a tr
   expect(range(490, (i) => `$m${i}`).filter((field) => !seen.has(field))).toEqual([]);
 });
 
-test('E188 the rehash finds two list elements that were exchanged in memory', () => {
+test('the rehash finds two list elements that were exchanged in memory', () => {
   const d = new TypesDriver();
   d.fill('list', 'k', 1000);
   const { found } = stateOf(d.kv);
@@ -185,7 +185,7 @@ test('E188 the rehash finds two list elements that were exchanged in memory', ()
   expect(isCorrupt(d.kv)).toBe(false);
 });
 
-test('E189 a checkpoint has the state of its index despite pushes, trims and deletes, and then pins nothing', () => {
+test('a checkpoint has the state of its index despite pushes, trims and deletes, and then pins nothing', () => {
   const blocks = liveBlocks();
   const d = new TypesDriver();
   for (const key of ['pushed', 'trimmed', 'deleted', 'flushed']) d.fill('list', key, 20_000);
@@ -214,7 +214,7 @@ test('a checkpoint that ends inside a collection is rejected, and leaks no page'
 });
 
 test.each([false, true])(
-  'E190 a script that fails leaves trees as they were (during a checkpoint: %s)',
+  'a script that fails leaves trees as they were (during a checkpoint: %s)',
   (isFrozen) => {
     const blocks = liveBlocks();
     const d = new TypesDriver({}, { limits: { freeSteps: Infinity } });
@@ -241,7 +241,7 @@ test.each([false, true])(
   },
 );
 
-test('E347 scripts that change a few elements copy no pages, alone or in a transaction', () => {
+test('scripts that change a few elements copy no pages, alone or in a transaction', () => {
   const d = new TypesDriver();
   for (const type of TYPES) d.fill(type, type, 1000);
   d.do('xadd stream * f v');
@@ -298,7 +298,7 @@ test('a script saves each collection once, however often it changes it', () => {
   expect(d.script(script)).toContain(':7');
 });
 
-test('E191 removing most of a collection is done in slices, or takes constant time', () => {
+test('removing most of a collection is done in slices, or takes constant time', () => {
   const d = new TypesDriver();
   d.fill('zset', 'z', 60_000);
   d.fill('list', 'l', 60_000);
@@ -328,7 +328,7 @@ test('E191 removing most of a collection is done in slices, or takes constant ti
   d.kv.close();
 });
 
-test('E192 a pop whose reply is too large removes nothing', () => {
+test('a pop whose reply is too large removes nothing', () => {
   const d = new TypesDriver();
   const large = new Uint8Array(1024 * 1024);
   for (let i = 0; i < 65; i++) d.do('rpush k', [large]);
@@ -336,7 +336,7 @@ test('E192 a pop whose reply is too large removes nothing', () => {
   d.kv.close();
 });
 
-test('E192 a pop has the same limit as other writes', () => {
+test('a pop has the same limit as other writes', () => {
   const d = new TypesDriver({}, { valueBytesMax: 32 * 1024 * 1024 });
   d.do('rpush k', [new Uint8Array(16 * 1024 * 1024), 'small']);
   expect(d.script(`return #redis.call('LPOP', 'k', 2)`)).toContain(':2');
@@ -378,7 +378,7 @@ test('small writes that turn packed collections into trees stay near the budget'
   d.kv.close();
 });
 
-test('E193 a full shard rejects pushes, and workers can still drain its queue', () => {
+test('a full shard rejects pushes, and workers can still drain its queue', () => {
   const d = new TypesDriver();
   const job = 'j'.repeat(100_000);
   for (let i = 0; i < 30; i++) d.do('rpush wait', [job]);
@@ -399,7 +399,7 @@ test('E193 a full shard rejects pushes, and workers can still drain its queue', 
   expect([d.do('rpoplpush wait active'), d.do('rpop wait')]).toEqual(['-outOfMemory', `$${job}`]);
 });
 
-test('E193 a full prefix rejects pushes without changing the list, and lets elements move', () => {
+test('a full prefix rejects pushes without changing the list, and lets elements move', () => {
   const d = new TypesDriver({ 'q:': { bytesMax: 20_000, eviction: 'never' } });
   let length = 0n;
   for (
@@ -427,7 +427,7 @@ test('collections are evicted whole, by their charge', () => {
   expect(new Set(range(20, (i) => d.do(`scard c:${i}`)))).toEqual(new Set([0n, 1000n]));
 });
 
-test('E194 extreme scores have the order, the text and the errors of Redis', () => {
+test('extreme scores have the order, the text and the errors of Redis', () => {
   const d = new TypesDriver();
   d.do('zadd z -0 b 0 a inf top -inf bottom 9007199254740992 big 1e-5 small -1.5 negative');
   expect((d.do('zrange z 0 -1 withscores') as string[]).join(' ')).toBe(
@@ -442,7 +442,7 @@ test('E194 extreme scores have the order, the text and the errors of Redis', () 
   ]);
 });
 
-test('E197 a packed hash can be on disk, and is in memory once it outgrows its form', () => {
+test('a packed hash can be on disk, and is in memory once it outgrows its form', () => {
   const d = new TypesDriver({ 'k:': { bytesMax: 30_000, diskBytesMax: 1_000_000 } });
   for (let i = 0; i < 30; i++) {
     d.do(`hset k:${i} f`, ['v'.repeat(3000)]);
@@ -476,7 +476,7 @@ test('trees are rejected when memory is full, although the shard has a cold tier
   expect(d.kv.charge).toBeLessThan(55_000);
 });
 
-test('E198 to a script, a command that is newer than the cluster version is the same error on every build', () => {
+test('to a script, a command that is newer than the cluster version is the same error on every build', () => {
   const entry = encodeEntry(1000, [evalCommand(`return redis.pcall('LPUSH', KEYS[1], 'x').err`, ['k'])]);
   const results = [6, 7].map((max) => {
     const d = new TypesDriver({}, { initialClusterVersion: 6, versions: { min: 6, max } });

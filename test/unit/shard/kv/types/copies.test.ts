@@ -57,7 +57,7 @@ function withFooter(body: Iterable<number>, version = 10): Buffer {
   return payload;
 }
 
-test('E348 a hash at the thresholds of Redis keeps its order in every kind of copy', () => {
+test('a hash at the thresholds of Redis keeps its order in every kind of copy', () => {
   const d = newDriver();
   const [first = '', second = '', ...rest] = range(512, (i) => String(i).padEnd(64, '.'));
   d.do('hset h', [first, '', second, '', ...rest.flatMap((field) => [field, field])]);
@@ -195,7 +195,7 @@ describe('RESTORE', () => {
 describe('a collection that is written in pieces', () => {
   const many = range(200, (i) => `m${i}`);
 
-  test('E200 is visible only once it is complete, and a repeated or invalid piece adds nothing', () => {
+  test('is visible only once it is complete, and a repeated or invalid piece adds nothing', () => {
     const d = newDriver();
     d.do('set k old');
     const first = d.do('stage-piece s', [pieceOf('set', ...many), 0]) as bigint;
@@ -214,7 +214,7 @@ describe('a collection that is written in pieces', () => {
     ]);
   });
 
-  test('E200 expires if it is abandoned', () => {
+  test('expires if it is abandoned', () => {
     const d = newDriver();
     d.do('stage-piece s', [pieceOf('list', ...many), 0]);
     d.nowMs += 600_000;

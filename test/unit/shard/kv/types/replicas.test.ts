@@ -107,7 +107,7 @@ test.each<[string, Rules, number]>([
   ['a memory limit', { 'k:': { bytesMax: 60_000, eviction: 'never' } }, 3],
   ['a cold tier', { 'k:': { bytesMax: 30_000, diskBytesMax: 100_000, ttlMs: 900 } }, 4],
 ])(
-  'E187 a replica that pauses, freezes and loads snapshots agrees with one that does not, with %s',
+  'a replica that pauses, freezes and loads snapshots agrees with one that does not, with %s',
   (_name, rules, seed) => {
     const blocks = liveBlocks();
     const random = new Prng(seed);

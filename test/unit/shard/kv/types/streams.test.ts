@@ -63,7 +63,7 @@ describe('IDs', () => {
     expect(encodings).toEqual(encodings.toSorted());
   });
 
-  test('E195 increase after the clock went back, and after the newest entry was deleted', () => {
+  test('increase after the clock went back, and after the newest entry was deleted', () => {
     const d = new TypesDriver();
     const add = command('xadd s * f v');
     expect(d.apply(add, add)).toEqual(['$1000000-0', '$1000000-1']);
@@ -80,7 +80,7 @@ describe('IDs', () => {
     ).toEqual(['$2000000-0']);
   });
 
-  test('E195 above 2^53 are exact, and never wrap around', () => {
+  test('above 2^53 are exact, and never wrap around', () => {
     const d = new TypesDriver();
     const add = (id: string): Shown => d.do(`xadd s ${id} f v`);
     add('9007199254740993-4294967295');
@@ -146,7 +146,7 @@ describe('trimming', () => {
     for (const each of [kv, d.kv]) each.close();
   });
 
-  test('E196 leaves pending entries, which have no content, and an empty stream keeps its groups', () => {
+  test('leaves pending entries, which have no content, and an empty stream keeps its groups', () => {
     const d = withStreams(['s'], 3);
     d.do('xreadgroup group g a streams s >');
     d.do('xtrim s maxlen 1');

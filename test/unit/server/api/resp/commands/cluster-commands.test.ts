@@ -442,7 +442,7 @@ describe('CLUSTER', () => {
 describe('READONLY', () => {
   const flags = (): readonly number[] => harness.gateway.flags;
 
-  it('E8 lets the replica here answer reads of another leader’s keys; writes are redirected', () => {
+  it('lets the replica here answer reads of another leader’s keys; writes are redirected', () => {
     harness.directory.replicasHere.add(1);
     const key = keyOf(1);
     expect(ask(moved, 'GET', key)).toContain('-MOVED');

@@ -86,7 +86,7 @@ describe('KEYS', () => {
     }
   }
 
-  it("E371 may exceed its connection's output limit, and is sent as the client reads", () => {
+  it("may exceed its connection's output limit, and is sent as the client reads", () => {
     const harness = withLongKeys(Infinity);
     const client = harness.connect(false);
     harness.ask(client, 'KEYS *\r\nPING\r\n');
@@ -97,7 +97,7 @@ describe('KEYS', () => {
     expect([client.text.slice(-7), harness.gateway.memory.bytes]).toEqual(['+PONG\r\n', 0]);
   });
 
-  it("E371 is rejected if it exceeds the node's memory for clients, and frees its keys", () => {
+  it("is rejected if it exceeds the node's memory for clients, and frees its keys", () => {
     const harness = withLongKeys(400_000);
     const client = harness.connect();
     expect(harness.ask(client, 'KEYS *\r\n')).toMatch(/^-ERR KEYS matched too many keys/);
@@ -105,7 +105,7 @@ describe('KEYS', () => {
     expect(harness.ask(client, 'CLIENT LIST\r\n')).toContain('oll=0 omem=0');
   });
 
-  it('E372 several that together exceed the memory take turns, even if the oldest one disconnects', () => {
+  it('several that together exceed the memory take turns, even if the oldest one disconnects', () => {
     const harness = withLongKeys(1_000_000);
     const [oldest, ...others] = Array.from({ length: 5 }, () => harness.connect()) as [
       FakeStream,
@@ -121,7 +121,7 @@ describe('KEYS', () => {
     expect(harness.gateway.memory.bytes).toBe(0);
   });
 
-  it('E372 waits while unread replies fill the memory, until their client is evicted', () => {
+  it('waits while unread replies fill the memory, until their client is evicted', () => {
     const harness = withLongKeys(700_000);
     const [stalled, client] = [harness.connect(false), harness.connect()];
     harness.ask(stalled, 'KEYS *\r\n');

@@ -70,7 +70,7 @@ describe('SCAN', () => {
     }
   });
 
-  it('E122 returns every persistent key across leader changes and table growth', () => {
+  it('returns every persistent key across leader changes and table growth', () => {
     const harness = new RespHarness({}, new KvGateway(4));
     const client = harness.connect();
     const [staying, leaving] = [names('stays:', 800), names('leaves:', 300)];
@@ -90,7 +90,7 @@ describe('SCAN', () => {
     expect(found.filter((key) => key.startsWith('stays:'))).toHaveLength(staying.length);
   });
 
-  it('E122 does the same with randomly timed changes and a different node for each call', async () => {
+  it('does the same with randomly timed changes and a different node for each call', async () => {
     const event = fc.record({ leader: fc.nat(3), adds: fc.nat(60), deletes: fc.nat(5) });
     await fc.assert(
       fc.property(
@@ -125,7 +125,7 @@ describe('SCAN', () => {
     );
   });
 
-  it('E122 the same cursor resumes after a failed page', () => {
+  it('the same cursor resumes after a failed page', () => {
     const harness = new RespHarness({}, new KvGateway(2));
     const client = harness.connect();
     const keys = names('k', 100);
@@ -145,7 +145,7 @@ describe('SCAN', () => {
     expect(found.sort()).toEqual([...keys].sort());
   });
 
-  it("E224 restarts while the shards' placements differ from the node's", () => {
+  it("restarts while the shards' placements differ from the node's", () => {
     const harness = new RespHarness({}, new KvGateway(2));
     const client = harness.connect();
     const keys = names('k', 50);
@@ -293,7 +293,7 @@ describe('SCAN through a listener that redirects', () => {
     expect([...first.keys, ...rest].sort()).toEqual([...whole].sort());
   });
 
-  it('E224 covers all shards after a slot migration, which may have taken keys to a node that was scanned already', () => {
+  it('covers all shards after a slot migration, which may have taken keys to a node that was scanned already', () => {
     const harness = new RespHarness({}, new KvGateway(6));
     const [plain, cluster] = [harness.connect(), harness.connect(true, 'moved')];
     const keys = names('k', 600);

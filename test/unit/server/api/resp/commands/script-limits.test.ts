@@ -46,7 +46,7 @@ describe.each([
     ['a'],
     'arguments are larger',
   ],
-])('E299 a script that uses %s', (_what, code, keys, error) => {
+])('a script that uses %s', (_what, code, keys, error) => {
   const declared = [String(keys.length), ...keys];
 
   it('cannot catch the error and delete the key', () => {
@@ -65,12 +65,12 @@ describe.each([
   });
 });
 
-it("E299 a script's undeclared key also stops the transaction's writes in other shards", () => {
+it("a script's undeclared key also stops the transaction's writes in other shards", () => {
   const read = ['EVAL_RO', "return redis.call('GET', 'a')", '1', 'b'];
   expectRolledBack(transact(read, ['DEL', 'a']), 'non local key');
 });
 
-it('E299 a script whose reply is nested too deeply is rolled back', () => {
+it('a script whose reply is nested too deeply is rolled back', () => {
   const script = "local t = redis.call('GETDEL', KEYS[1]) for i = 1, 1500 do t = {t} end return t";
   expectRolledBack(ask('EVAL', script, '1', 'a'), 'stack limit');
 });
@@ -78,11 +78,11 @@ it('E299 a script whose reply is nested too deeply is rolled back', () => {
 it.each([
   ['too complex', `return a${'+a'.repeat(500_000)}`],
   ['name is longer', `local ${'a'.repeat(5000)}`],
-])("E299 a script that exceeds a compiler's limit fails a transaction that writes: %s", (error, script) => {
+])("a script that exceeds a compiler's limit fails a transaction that writes: %s", (error, script) => {
   expectRolledBack(transact(['EVAL', script, '1', 'a'], ['DEL', 'a']), error);
 });
 
-it('E299 an unsupported command fails a transaction that writes, unless the script handles the error', () => {
+it('an unsupported command fails a transaction that writes, unless the script handles the error', () => {
   const count = (call: string): string[] => ['EVAL', `redis.${call}('VCARD', KEYS[1]) return 7`, '1', 'a'];
   expectRolledBack(transact(count('call'), ['DEL', 'a']), 'does not support');
   expect(transact(count('pcall'), ['DEL', 'a'])).toBe('*2\r\n:7\r\n:1\r\n');
@@ -93,12 +93,9 @@ it.each([
   ["redis.pcall('VCARD', KEYS[1]) error('my own')", 'my own'],
   ["redis.call('LASTSAVE')", 'not allowed'],
   ["redis.call('FLUSHDB')", 'not allowed'],
-])(
-  'E299 a script that fails after an unsupported call gives the transaction its error: %s',
-  (code, error) => {
-    expectRolledBack(transact(['EVAL', code, '1', 'a'], ['DEL', 'a']), error);
-  },
-);
+])('a script that fails after an unsupported call gives the transaction its error: %s', (code, error) => {
+  expectRolledBack(transact(['EVAL', code, '1', 'a'], ['DEL', 'a']), error);
+});
 
 it.each([
   'unpack({}, 1, 8001)',

@@ -10,7 +10,7 @@ const NOT_RUN =
   "-ERR 'incr' is not available until the cluster upgrade is finished (quorate upgrade finish)\r\n";
 const ABORTED = '-EXECABORT Transaction discarded because of previous errors.\r\n';
 
-describe('E134 a rejected transaction applies nothing, and each command gets one reply', () => {
+describe('a rejected transaction applies nothing, and each command gets one reply', () => {
   it('with a command that is newer than the cluster version', () => {
     const { harness, client } = connected();
     const incr = commandNamed('incr');
@@ -36,7 +36,7 @@ describe('E134 a rejected transaction applies nothing, and each command gets one
   });
 });
 
-describe('E135 commands that were meant for another user do not run', () => {
+describe('commands that were meant for another user do not run', () => {
   it.each(['AUTH bob secret', 'HELLO 3 AUTH bob secret', 'AUTH Default secret'])('%s', (login) => {
     const { harness, client: admin } = connected();
     harness.askAndWait(admin, 'CONFIG SET requirepass any\r\n');

@@ -37,7 +37,7 @@ describe('integers', () => {
     '9223372036854775808',
     '-9223372036854775809',
     '9'.repeat(20),
-  ])('E94 %j is not an integer', (text) => {
+  ])('%j is not an integer', (text) => {
     expect(both(text)).toEqual([NaN, null]);
   });
 });

@@ -57,7 +57,7 @@ const SAMPLES: readonly string[] = [
 
 describe('chunks', () => {
   it.each(SAMPLES.slice(0, seedsToPlay(SAMPLES.length)).map((sample) => [sample]))(
-    'E95 make no difference for %j',
+    'make no difference for %j',
     (sample) => {
       const whole = parse([sample]);
       expect(parse([...sample])).toEqual(whole);
@@ -68,7 +68,7 @@ describe('chunks', () => {
     },
   );
 
-  it('E95 of every size give the same 1,000 commands', () => {
+  it('of every size give the same 1,000 commands', () => {
     const pipeline = Array.from({ length: 1000 }, (_, i) =>
       i % 7 === 0 ? `GET key${i}\r\n` : multibulk('SET', `key${i}`, 'x'.repeat(i % 50)),
     ).join('');
@@ -84,7 +84,7 @@ describe('chunks', () => {
 describe('limits', () => {
   const tooBigInline = 'ERR Protocol error: too big inline request';
 
-  it('E94 an inline command of 64 KiB is accepted but one more byte is not, with or without a line end', () => {
+  it('an inline command of 64 KiB is accepted but one more byte is not, with or without a line end', () => {
     const line = 'x'.repeat(64 * 1024);
     expect(parse([`${line}\n`])).toEqual([[line]]);
     expect(parse([`${line}x\n`])).toEqual([tooBigInline]);
@@ -92,13 +92,13 @@ describe('limits', () => {
     expect(parse([line])).toEqual([]);
   });
 
-  it('E94 counts and lengths of 64 KiB of digits are rejected', () => {
+  it('counts and lengths of 64 KiB of digits are rejected', () => {
     const digits = '1'.repeat(64 * 1024);
     expect(parse([`*${digits}`])).toEqual(['ERR Protocol error: too big mbulk count string']);
     expect(parse([`*1\r\n$${digits}`])).toEqual(['ERR Protocol error: too big bulk count string']);
   });
 
-  it('E94 a command with more than a million arguments is skipped', () => {
+  it('a command with more than a million arguments is skipped', () => {
     expect(parse(['*1048576\r\n'])).toEqual([]);
     expect(parse([`*1048577\r\n$3\r\nDEL\r\n${'$0\r\n\r\n'.repeat(1048576)}PING\r\n`])).toEqual([
       'DEL: ERR command has more than 1048576 arguments',
@@ -107,7 +107,7 @@ describe('limits', () => {
     expect(parse(['*2147483648\r\n'])).toEqual(['ERR Protocol error: invalid multibulk length']);
   });
 
-  it('E94 a bulk string at the limit is accepted, even as a DUMP payload, but nothing longer is', () => {
+  it('a bulk string at the limit is accepted, even as a DUMP payload, but nothing longer is', () => {
     const value = 'v'.repeat(LIMITS.valueBytesMax + DUMP_OVERHEAD_BYTES);
     expect(parse([multibulk('RESTORE', 'k', value)])).toEqual([['RESTORE', 'k', value]]);
     expect(parse([multibulk('SET', 'k', `${value}v`)])).toEqual([
@@ -115,13 +115,13 @@ describe('limits', () => {
     ]);
   });
 
-  it('E94 keys and names pass although the limit for values is small', () => {
+  it('keys and names pass although the limit for values is small', () => {
     expect(
       parse([multibulk('GET', 'k'.repeat(60_000))], { valueBytesMax: 1, commandBytesMax: 1e6 }),
     ).toHaveLength(1);
   });
 
-  it('E94 a command above the command size limit is skipped, however it is split into chunks', () => {
+  it('a command above the command size limit is skipped, however it is split into chunks', () => {
     const limits = { valueBytesMax: 100, commandBytesMax: 10 };
     const fits = ['SET', 'k', '123456'];
     const sample =
@@ -136,7 +136,7 @@ describe('limits', () => {
       expect(parse([sample.slice(0, split), sample.slice(split)], limits)).toEqual(expected);
   });
 
-  it('E94 declared lengths take no memory before the bytes arrive', () => {
+  it('declared lengths take no memory before the bytes arrive', () => {
     const parsers: RespParser[] = [];
     const before = process.memoryUsage().arrayBuffers;
     for (let i = 0; i < 1000; i++) {
@@ -183,7 +183,7 @@ it("doesn't keep a large command once it has been answered", () => {
   expect([parser.bytes.length, parser.lastCommand]).toEqual([0, null]);
 });
 
-it('E114 a pipeline of large commands moves only a few MiB at a time, and reuses its memory', () => {
+it('a pipeline of large commands moves only a few MiB at a time, and reuses its memory', () => {
   const MIB = 1024 * 1024;
   const parser = new RespParser({ valueBytesMax: 12 * MIB, commandBytesMax: 64 * MIB });
   const value = 'v'.repeat(5 * MIB);

@@ -87,7 +87,7 @@ describe('MULTI and EXEC', () => {
     ).toBe(`+OK|${'+QUEUED|'.repeat(6)}*6|*1|$1|a|*2|$1|0|*1|$1|a|$1|a|:1|+OK|:0|`);
   });
 
-  it('E181 queue at most 100,000 commands, however many a client sends', () => {
+  it('queue at most 100,000 commands, however many a client sends', () => {
     const harness = oneShard();
     const client = harness.connect();
     const sent = multibulk('INCR', 'n').repeat(1_000_000);
@@ -114,7 +114,7 @@ describe('MULTI and EXEC', () => {
     expect(harness.input.bytes).toBe(0);
   });
 
-  it("E281 deliver replies that exceed the client's output limit", () => {
+  it("deliver replies that exceed the client's output limit", () => {
     const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(1));
     const client = harness.connect();
     harness.ask(client, multibulk('SET', 'a', 'x'.repeat(300_000)));
@@ -133,7 +133,7 @@ describe('MULTI and EXEC', () => {
   });
 });
 
-it('E285 a pipelined read that exceeds the output limit gets its reply if the next command deletes the key', () => {
+it('a pipelined read that exceeds the output limit gets its reply if the next command deletes the key', () => {
   const harness = new RespHarness({ outputBytesMax: 1024 * 1024 }, new KvGateway(1));
   const client = harness.connect();
   harness.ask(client, multibulk('SET', 'a', 'x'.repeat(600_000)));
@@ -188,7 +188,7 @@ describe('WATCH', () => {
     );
   });
 
-  it('E304 sees a missing key that existed in between, because the client may have read it', () => {
+  it('sees a missing key that existed in between, because the client may have read it', () => {
     const harness = oneShard();
     const client = harness.connect();
     const other = harness.connect();
@@ -289,7 +289,7 @@ describe('with keys in several shards', () => {
   });
 
   it.each(['UNAVAILABLE', 'OUT_OF_MEMORY', 'SESSIONS_FULL', 'OVERLOADED'] as const)(
-    'E291 applies nothing if one shard reports %s',
+    'applies nothing if one shard reports %s',
     (reason) => {
       const harness = new RespHarness();
       const client = harness.connect();
