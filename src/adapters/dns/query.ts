@@ -130,6 +130,7 @@ export async function replyOf(ask: () => Promise<string[]>): Promise<Reply> {
     return addresses.length > 0 ? addresses : 'no_data';
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
+    // Node.js hides whether an empty answer comes from a server without recursion, so the next server isn't asked.
     if (code === dns.NODATA) return 'no_data';
     if (code === dns.NOTFOUND || code === dns.BADNAME) return 'not_found';
     return code === dns.TIMEOUT ? 'no_answer' : 'failed';

@@ -47,6 +47,7 @@ export function hasCrashed(code: number | null, signal: NodeJS.Signals | null): 
   return signal === 'SIGABRT' || signal === 'SIGSEGV' || signal === 'SIGBUS';
 }
 
+/** Other systems would need `ps` or PowerShell, which are slow and don't reveal a process's working directory. */
 export const CAN_LIST_PROCESSES = IS_LINUX;
 
 export interface ListedProcess {

@@ -1,6 +1,6 @@
 /**
  * Counts how the application's reads end, by key prefix, and reports that to the cluster once a second
- * (docs/design/cluster.md#key-sampling). A report has no response, and no read waits for it.
+ * (docs/design/cluster.md#read-reports). A report has no response, and no read waits for it.
  */
 import { encodeUtf8, voteForTag, type TagVote } from '../../foundation/base/index.js';
 import {

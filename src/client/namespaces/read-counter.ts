@@ -1,6 +1,6 @@
 /**
  * Tells the cluster how a namespace's reads end, because it leaves their requests out of its hit rate
- * (docs/design/cluster.md#key-sampling). Each call counts once for each key, however many requests it takes.
+ * (docs/design/cluster.md#read-reports). Each call counts once for each key, however many requests it takes.
  */
 import { QuorateError } from '../../foundation/base/index.js';
 import type { StoredTag } from '../../foundation/cache-codec/index.js';

@@ -1,7 +1,7 @@
 /**
  * A slot migration copies keys from a source shard to target shards, which takes extra memory. The code here makes sure
  * that each shard's share of the memory limit allows for the copy, and decides when the copy may continue. It runs on
- * the meta group's leader (docs/design/moving-keys.md#slot-migrations).
+ * the meta group's leader (docs/design/moving-keys.md#memory).
  */
 import {
   areSameSlots,

@@ -12,7 +12,7 @@
  * memory-division.ts decides what the shares should be.
  *
  * A slot migration copies keys from source shards to target shards. The targets' nodes must also free memory for that
- * copy (docs/design/moving-keys.md#slot-migrations).
+ * copy (docs/design/moving-keys.md#memory).
  */
 import { count, machineOf, hasSlots, type GroupId, type NodeId } from '../../foundation/base/index.js';
 import type { MemoryRow } from '../../replication/codec/index.js';

@@ -37,7 +37,7 @@ export interface CoordinatorSettings {
   readonly retireAfterMs: number;
 }
 
-/** Memory accounting for the active slot migration's copy (docs/design/moving-keys.md#slot-migrations). */
+/** Memory accounting for the active slot migration's copy (docs/design/moving-keys.md#memory). */
 export interface CopyMemory {
   /**
    * Asks a shard's leader how its keys are distributed. `done` gets null if there is no response, or if the nodes haven't

@@ -1,6 +1,6 @@
 /**
  * A hold blocks slot migrations, which are transfers of keys between shards. A restore from a backup takes a hold while
- * it runs (docs/design/moving-keys.md#slot-migrations). Each hold is stored as an entry among the settings:
+ * it runs (docs/design/moving-keys.md#restores). Each hold is stored as an entry among the settings:
  *
  *   hold:PURPOSE:ID = expiration time in Unix milliseconds
  *

@@ -1,5 +1,5 @@
 /**
- * Commands that register, admit and forget nodes (docs/design/cluster.md#the-coordinator).
+ * Commands that register, admit and forget nodes (docs/design/cluster.md#node-identity).
  *
  *   register: instanceId | addresses | versions | profile       sent every time a node starts, new or known
  *   admit:    u32 node                                          sets a `joining` or `draining` node to `up`

@@ -99,8 +99,7 @@ export function applyRecovered(state: MetaState, r: ByteReader): MetaOutcome {
   return { state: after, nodeId: 0 };
 }
 
-// ---- slot migrations missing from the recovered state (docs/design/moving-keys.md#slot-migrations)
-// -------------------------
+// ---- slot migrations missing from the recovered state (docs/design/moving-keys.md#recovering-the-meta-group)
 
 /**
  * A hold blocks slot migrations (holds.ts). This function adds the recovery hold, which lasts until `confirmOwnership`.

@@ -86,7 +86,7 @@ export interface Ownership extends OwnedKeys {
    * Null if the shard isn't taking part in a slot migration.
    */
   readonly next: OwnedKeys | null;
-  /** The attempt builds on the keys that earlier attempts have copied (docs/design/moving-keys.md#slices). */
+  /** The attempt builds on the keys that earlier attempts have copied (docs/design/moving-keys.md#kept-copies). */
   readonly isResuming?: true;
 }
 

@@ -1,7 +1,7 @@
 /**
  * A restore's hold on the cluster, which keeps keys in their shards while the restore runs. A slot migration that is
  * requested during the restore waits for the restore to end. If one was requested earlier, the restore waits for it
- * (docs/design/moving-keys.md#slot-migrations).
+ * (docs/design/moving-keys.md#restores).
  */
 import { META_GROUP, QuorateError } from '../../foundation/base/index.js';
 import type { ControlMethods } from '../../foundation/ports/index.js';

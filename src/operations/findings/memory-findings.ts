@@ -1,6 +1,7 @@
 /**
  * Findings about full memory and evictions. Only the operator knows which keys may be lost, so a command that turns
  * eviction on or off is never among those that can be run as is. The text has it, after its condition.
+ * None of these findings advises `--evict never`, because keys that are evicted didn't fit, and would fill the memory.
  */
 import { decodeUtf8, encodeUtf8, isSdkKey, numbered } from '../../foundation/base/index.js';
 import {

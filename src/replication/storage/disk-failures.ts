@@ -1,6 +1,6 @@
 /**
  * Records when this node's disk failed, meaning that data was corrupt or missing when it was read back. A disk that
- * fails twice within a week must not hold replicas (docs/design/cluster.md#the-coordinator).
+ * fails twice within a week must not hold replicas (docs/design/cluster.md#moves).
  *
  * Stored as a node value (a named record that belongs to the node, not to a Raft group). The failures are wall clock
  * times in ascending order:

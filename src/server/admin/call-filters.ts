@@ -13,7 +13,7 @@ import { formatRejection, STILL_STARTING, type Replied } from '../../cluster/mem
 // ---- node only calls --------------------------------------------------------------------------------------------
 //
 // Restricts control calls on the client port, where callers don't prove that they are nodes
-// (docs/design/cluster.md#calls-between-nodes and 0046-cluster-secret.md).
+// (docs/design/cluster.md#calls-between-nodes and docs/design/security.md#node-authentication).
 
 /** The calls that only nodes may make. */
 export const NODE_ONLY_CALLS: ReadonlySet<ControlMethod> = new Set([

@@ -1,5 +1,5 @@
 /**
- * Executes the coordinator's orders (docs/design/cluster.md#the-coordinator) for the groups that this node leads.
+ * Executes the coordinator's orders (docs/design/cluster.md#moves) for the groups that this node leads.
  *
  * Each order carries the coordinator's term. This node persists a new term before it executes that term's first order,
  * and rejects orders with lower terms, so a deposed coordinator can't change anything.

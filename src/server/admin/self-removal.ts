@@ -26,7 +26,7 @@ export interface SelfDrainDeps {
 }
 
 /**
- * Drains this node when its disk fails its checks repeatedly (docs/design/cluster.md#the-coordinator). The first failure
+ * Drains this node when its disk fails its checks repeatedly (docs/design/cluster.md#moves). The first failure
  * causes no drain: each corrupt replica is rebuilt on this node (cluster/coordinator/planning/suspect-repair.ts). Later
  * failures are repaired that way too if no other node can take the replicas.
  *

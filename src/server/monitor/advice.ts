@@ -231,7 +231,8 @@ function isDiskFilling({ kind, secondsLeft = 0 }: LimitUsage): boolean {
 }
 
 function moreMemory(facts: Facts): Advice[] {
-  // The estimate assumes that a larger cache keeps the keys in use. This policy ignores their use, and gains less.
+  // The estimate assumes that a larger cache keeps the keys in use. It is close for `lru`, and tends to be low for `lfu`.
+  // `volatile-ttl` ignores their use, and gains less.
   if (clusterSettingsOf(facts.state).evictionPolicy === 'volatile-ttl') return [];
   const { prefixes } = facts;
   const reads = sum(prefixes, (row) => row.reads);

@@ -7,7 +7,7 @@
  *   - Some keys, selected by hash, are tracked to see when they expire or are evicted. This shows why reads miss.
  *
  * The reads and misses per prefix are the application's. A client that judges values itself reports its own counts
- * (docs/design/cluster.md#key-sampling).
+ * (docs/design/cluster.md#read-reports).
  *
  * A command that is in neither sample costs a decrement and a few comparisons.
  */

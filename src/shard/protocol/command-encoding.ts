@@ -213,7 +213,7 @@ export const GROWN_VALUE_BYTES_MAX = 64 * 1024 * 1024;
  * - `batch`: the transaction is part of an import or a restore. Its keys are unrelated, so they aren't recorded as
  *   keys that should stay in one shard (foundation/base/linked-keys.ts). On the ops of a cross-shard transaction, it means that
  *   several requests share the transaction, which lowers its limits (docs/design/transactions.md#batches).
- * - `uncounted`: a single read is left out of the hit rate (docs/design/cluster.md#key-sampling). It has the bit of
+ * - `uncounted`: a single read is left out of the hit rate (docs/design/cluster.md#read-reports). It has the bit of
  *   `batch`, which means nothing on a read, and a nested command can't have it.
  * - `sliced`: the caller sends long replies to its client in slices. A read may then return the handle of a stream, and
  *   other results may be larger (docs/design/requests.md#long-replies). It has no effect on a nested command. On

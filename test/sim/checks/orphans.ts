@@ -1,5 +1,5 @@
 /**
- * Checks that no orphan outlives the janitor's period (docs/design/cluster.md#the-coordinator). There are two kinds:
+ * Checks that no orphan outlives the janitor's period (docs/design/cluster.md#moves). There are two kinds:
  *
  * - A replica or checkpoint file on a node that the meta group doesn't list for its group. The node checks for these
  *   every second and deletes them.

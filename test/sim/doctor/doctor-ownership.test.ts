@@ -1,4 +1,4 @@
-/** The meta group is recovered from a replica that missed a whole split (docs/design/moving-keys.md#slot-migrations). */
+/** The meta group is recovered from a replica that missed a whole split (docs/design/moving-keys.md#recovering-the-meta-group). */
 import { expect, test } from 'vitest';
 
 import { splitting } from '../slot-migrations/requests.js';

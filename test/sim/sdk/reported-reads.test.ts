@@ -1,4 +1,4 @@
-/** The cluster's hit rate is the application's, and `doctor` says why reads miss (docs/design/cluster.md#key-sampling). */
+/** The cluster's hit rate is the application's, and `doctor` says why reads miss (docs/design/cluster.md#read-reports). */
 import { expect, test, vi } from 'vitest';
 import { z } from 'zod';
 import { ConnectedClient } from '../../../src/client/cache-client.js';

@@ -1,4 +1,4 @@
-/** Backups and restores in a cluster whose shards split and merge (docs/design/moving-keys.md#slot-migrations). */
+/** Backups and restores in a cluster whose shards split and merge (docs/design/moving-keys.md#restores). */
 import { expect, test } from 'vitest';
 
 import type { RestoreState } from '../../../src/foundation/ports/index.js';

@@ -1,4 +1,4 @@
-/** An interrupted placement change keeps its copy (docs/design/moving-keys.md#slices). */
+/** An interrupted placement change keeps its copy (docs/design/moving-keys.md#kept-copies). */
 import { expect, test } from 'vitest';
 
 import { META_GROUP, must } from '../../../src/foundation/base/index.js';

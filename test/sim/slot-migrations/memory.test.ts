@@ -1,4 +1,4 @@
-/** Memory budgets, rule limits and the cluster's settings while shards split and merge (docs/design/moving-keys.md#slot-migrations). */
+/** Memory budgets, rule limits and the cluster's settings while shards split and merge (docs/design/moving-keys.md#memory). */
 import { expect, test } from 'vitest';
 
 import type { Machine } from '../world/cluster.js';

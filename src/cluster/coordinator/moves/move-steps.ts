@@ -1,6 +1,6 @@
 /**
  * Decides the next step of a move, which adds or removes replicas of one Raft group
- * (docs/design/cluster.md#the-coordinator). The step is a pure function of the phase that the meta group has committed and
+ * (docs/design/cluster.md#moves). The step is a pure function of the phase that the meta group has committed and
  * the state that the group reports. The coordinator keeps requesting the next step until the move is finished. If the
  * coordinator dies, the next one may repeat a step, so every step must be idempotent.
  *

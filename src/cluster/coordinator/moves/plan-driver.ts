@@ -424,7 +424,7 @@ interface Waiting {
 }
 
 /**
- * Delays a draining node's moves until it leads no groups (docs/design/cluster.md#the-coordinator). The node transfers
+ * Delays a draining node's moves until it leads no groups (docs/design/cluster.md#moves). The node transfers
  * leadership on its own (leaders.ts). The moves don't wait for a group that no other node could lead, or for a node
  * that is down.
  */

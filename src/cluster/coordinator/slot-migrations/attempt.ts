@@ -11,7 +11,7 @@
  * A round reads a batch from some of the sources, and writes its records to their targets. A target may have several
  * batches in flight (copy-pace.ts). Each command is retried until it has a result. After any failure, the next attempt
  * scans its sources from the beginning. For a placement change it *resumes* the copy: the targets keep their keys, and get
- * only those that differ (docs/design/moving-keys.md#slices).
+ * only those that differ (docs/design/moving-keys.md#kept-copies).
  *
  * The shards' times can differ after clocks were wrong. The attempt then converts all expiries by the difference that it
  * found in step 1, and commits only if step 4 finds the same (docs/design/time.md).

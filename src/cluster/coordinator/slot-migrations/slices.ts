@@ -35,7 +35,7 @@ function bytesOf(slots: SlotUsageResponse['slots']): number {
   return slots.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
 }
 
-/** Keys that are used together may be in different slices. */
+/** Slices could separate keys that are used together, so such a source commits once, unless the move is forced. */
 function mustMoveAtOnce(
   { isForced }: Pick<SlotMigration, 'isForced'>,
   { links }: SliceFacts['usage'],

@@ -255,7 +255,7 @@ export class SlotMigrationDriver {
    * migration's commit that the map doesn't have. If that commit belongs to the active plan, the coordinator commits
    * the slot migration in the meta group again. If it belongs to another plan, only a newer shard map can tell the meta
    * group what changed, so the coordinator waits until some node sends such a map
-   * (docs/design/moving-keys.md#slot-migrations).
+   * (docs/design/moving-keys.md#recovering-the-meta-group).
    */
   private confirmOwnership(state: MetaState, plan: SlotMigrationPlan | undefined): void {
     const { ports } = this;

@@ -1,7 +1,7 @@
 /**
  * Manages holds. A running restore takes a hold to block slot migrations. The hold is
  * stored in the meta group's state. Holds whose restore command has died are removed. Runs on the meta group's leader
- * (docs/design/moving-keys.md#slot-migrations).
+ * (docs/design/moving-keys.md#restores).
  */
 import { META_GROUP } from '../../../foundation/base/index.js';
 import {

@@ -1,6 +1,6 @@
 /**
  * Decides which of a Pipeline's reads count toward the hit rate, and counts those that the client reports instead
- * (docs/design/cluster.md#key-sampling).
+ * (docs/design/cluster.md#read-reports).
  */
 import { CLUSTER_VERSION_8, isSdkKey } from '../../../foundation/base/index.js';
 import {
