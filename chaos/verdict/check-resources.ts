@@ -1,8 +1,8 @@
 /**
  * Checks the servers' memory and file handles, sampled from `/proc` every second. Memory must stay within the bound
- * that `memory.max` guarantees (docs/design/memory.md#admission). Handles must stay below the default process limit of
- * 1,024. After all clients disconnect, a node may have only slightly more connections than before they connected,
- * because even a small leak grows without bound.
+ * that `memory.max` guarantees (docs/design/memory.md#memory-outside-the-tables). Handles must stay below the default
+ * process limit of 1,024. After all clients disconnect, a node may have only slightly more connections than before they
+ * connected, because even a small leak grows without bound.
  */
 import { firstFew, type Check } from './check.js';
 

@@ -8,7 +8,7 @@ import type { ArenaRecycler, DroppedArena } from '../../foundation/ports/index.j
 
 // The next two functions set how much garbage V8 leaves uncollected: little on a node with little memory, and more on
 // other nodes. Both must be called before anything is allocated, and apply for the life of the process
-// (docs/design/memory.md#admission).
+// (docs/design/memory.md#memory-outside-the-tables).
 
 /**
  * Keeps V8's young generation at its initial size. Otherwise it grows to 32 MiB. V8 collects the young generation only

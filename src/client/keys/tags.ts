@@ -7,7 +7,7 @@
  * A hard invalidation deletes the marker, and a soft invalidation adds 1 to it. A marker that expires, is evicted, or
  * holds anything but a number also invalidates its entries, which is always safe. So the number also tells the
  * cluster whether it may evict the marker, which it may only if it may evict all of the tag's values
- * (docs/design/memory.md#what-is-evictable).
+ * (docs/design/memory.md#markers-of-tags).
  */
 import {
   encodeUtf8,

@@ -1,6 +1,6 @@
 /**
  * The keys and values by which the server recognizes the markers of the SDK's tags
- * (docs/design/memory.md#what-is-evictable). This affects what is evicted, so changing it needs a new cluster version.
+ * (docs/design/memory.md#markers-of-tags). This affects what is evicted, so changing it needs a new cluster version.
  */
 import { encodeUtf8 } from './utf8.js';
 import { concatBytes } from './bytes.js';

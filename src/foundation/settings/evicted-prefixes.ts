@@ -1,6 +1,6 @@
 /**
  * Which keys the cluster may evict, in the form that clients get with the shard map. The SDK needs it to give a tag's
- * marker the lifetime of its values (docs/design/memory.md#what-is-evictable).
+ * marker the lifetime of its values (docs/design/memory.md#markers-of-tags).
  */
 import { CLUSTER_VERSION_8, type EvictedPrefix } from '../base/index.js';
 import { clusterSettingsOf, type SettingsState } from './cluster-settings.js';

@@ -5,9 +5,9 @@ import type { NodeSettings } from './schema.js';
 // ---- memory plan ----------------------------------------------------------------------------------------------------
 //
 // Divides up the memory that a node may use in addition to its shards' hash tables, so that the process stays below
-// `memory.max` x 1.15 + 256 MiB (docs/design/memory.md#admission). The program itself needs about 120 MiB of the
-// 256 MiB. Half of the remaining 136 MiB is divided up here, and the other half is left for untracked memory: frames,
-// batches and garbage.
+// `memory.max` x 1.15 + 256 MiB (docs/design/memory.md#memory-outside-the-tables). The program itself needs about
+// 120 MiB of the 256 MiB. Half of the remaining 136 MiB is divided up here, and the other half is left for untracked
+// memory: frames, batches and garbage.
 //
 // Invariant: raising `memory.max` never reduces any part, and no part gets more than it would have without a limit.
 

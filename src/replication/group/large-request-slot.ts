@@ -1,6 +1,6 @@
 /**
  * Limits the memory used by a node's paused requests, which are long-running requests that continue in a later turn
- * (docs/design/data.md#the-work-budget). Each shard can have one paused request, and each request has its own limit.
+ * (docs/design/data.md#pauses). Each shard can have one paused request, and each request has its own limit.
  * Among the large requests, only one may continue, and the rest wait for it to finish. If those that wait are too large
  * together, the node is *crowded*. Small paused requests then wait too, and scripts pause before they allocate anything.
  */

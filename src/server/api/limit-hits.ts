@@ -3,6 +3,12 @@
  *
  * It recognizes an error by its text. So limits that share an error share a name, and a script's error that looks like a
  * limit's is counted too.
+ *
+ * The limits of a shard are counted elsewhere. The gateway of the client's node counts them by error code, once per command,
+ * but again for each retry by a client and each rejected step of a cross-shard transaction (gateway/routing/dispatcher.ts).
+ * It also counts `waiters`, once per blocked command and shard. `data_memory` and `shard_bytes` cover only the writes that a
+ * leader rejects before the log. One that runs out of memory while it is applied counts as `stored_result_bytes`, on the
+ * shard's leader, because a script can catch that error (cluster/replicas/memory-usage.ts).
  */
 import {
   countLimitHit,

@@ -1,5 +1,5 @@
 /**
- * Work on long strings and results, in pieces between which a request can pause (docs/design/data.md#the-work-budget).
+ * Work on long strings and results, in pieces between which a request can pause (docs/design/data.md#pauses).
  * The first write to new memory can take 2 ms per MiB, so even a plain copy has to pause.
  *
  * Nothing here charges the work budget or throws, so a command may do this work after it has changed something.

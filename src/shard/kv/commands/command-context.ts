@@ -997,7 +997,10 @@ export class CommandContext implements CollectionHost {
     return toWallMs(Math.max(this.request.nowMs, this.state.timestampMs), this.entry.aheadOfWallMs);
   }
 
-  /** Converts a client's expiry, which is a wall-clock time or a TTL, to the shard's time. */
+  /**
+   * Converts a client's expiry, which is a wall-clock time or a TTL, to the shard's time. The leader can't do that before it
+   * logs the command, because options aren't parsed until the entry is applied.
+   */
   expiryOf(timeMs: number, isAbsolute: boolean): ShardMs {
     const expiryMs = isAbsolute
       ? toShardMs(timeMs, this.entry.aheadOfWallMs)

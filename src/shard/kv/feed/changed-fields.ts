@@ -1,6 +1,6 @@
 /**
  * The hash fields that a shard's recent events have changed. They are recorded only while notifications need them, so
- * they differ between replicas (docs/design/data.md#facts-for-scripts).
+ * they differ between replicas.
  *
  *   a list of fields:   (u16 length | field)…
  *

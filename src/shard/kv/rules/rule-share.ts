@@ -1,5 +1,5 @@
 /**
- * A shard's share of a rule's limits (docs/design/memory.md#what-is-evictable). It is computed from the keys that the
+ * A shard's share of a rule's limits (docs/design/memory.md#prefix-limits). It is computed from the keys that the
  * shard owns, so it changes in the same log entry as they do. If the leader sent it afterward, a source shard could
  * refill the share that its target has already taken over. This affects the results of commands.
  */

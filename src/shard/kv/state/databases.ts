@@ -4,7 +4,7 @@
  * docs/design/data.md#databases for the rationale.
  *
  * Database 0 always has a table. Any other database gets a table on its first write, and loses it if it is empty while
- * the shard is idle.
+ * the shard is idle. A table with any key takes at least 4 KiB.
  */
 import {
   CompactTable,

@@ -63,7 +63,7 @@ for (let power = 256; power < SHARED_BYTES_MAX; power *= 2) {
 
 // The directory has three words per block: its slot, its offset in the slot, and its reference count. An unused entry
 // holds the next free block number instead of a slot. The directory grows in parts, since copying it would stall the
-// node.
+// node. It never shrinks and isn't charged, so it keeps 12 bytes for each block that the process had at its peak.
 const PART_BITS = 12;
 const PART_MASK = (1 << PART_BITS) - 1;
 const directory: Int32Array[] = [];

@@ -1,7 +1,7 @@
 /**
  * A hash table with about 9 bytes of overhead per item. Items are stored in segments (`segment-store.ts`) and found
  * through an index (`page-index.ts`). For each item, the index holds a tag (8 bits of the key's hash) and a 32-bit
- * position. See docs/design/data.md#the-table for the rationale and measurements.
+ * position. See docs/design/data.md#the-table for the rationale.
  *
  *   hash of key -> index page -> tag -> position -> segment: head | version | lengths | expiry | key | value
  *
@@ -649,6 +649,7 @@ export class CompactTable implements Table, UntidyTable {
   }
 
   private afterWrite(isExpiry = false): void {
+    // Keys that were written together tend to expire together, so compaction would mostly move items that are about to go.
     if (isExpiry) this.compaction.isPostponed = this.hasReapedSincePoll = true;
     else this.compaction.step();
     if (++this.writes % RECLAIM_WRITES !== 0) return;

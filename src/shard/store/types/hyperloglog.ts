@@ -1,5 +1,5 @@
 /**
- * HyperLogLogs, as strings in Redis' format (docs/design/data.md#commands):
+ * HyperLogLogs, as strings in Redis' format:
  *
  *   "HYLL" | u8 0 for dense, 1 for sparse | 3 unused bytes | little-endian u64 cached count, stale if its top bit is set
  *   dense:    16,384 registers of 6 bits, from the lowest bit of each byte

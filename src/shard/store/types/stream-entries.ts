@@ -1,5 +1,5 @@
 /**
- * The records of a stream's entries (docs/design/data.md#collections). Consecutive entries with the same field
+ * The records of a stream's entries (docs/design/data.md#streams). Consecutive entries with the same field
  * names form a *run*, in which only the first entry stores the names.
  *
  *   first of a run:  ID | (name | value)…

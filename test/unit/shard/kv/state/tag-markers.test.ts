@@ -1,4 +1,4 @@
-/** A tag's marker is as evictable as its number says (docs/design/memory.md#what-is-evictable). */
+/** A tag's marker is as evictable as its number says (docs/design/memory.md#markers-of-tags). */
 import { expect, it } from 'vitest';
 import type { EvictionPolicy, ItemRef } from '../../../../../src/shard/store/index.js';
 import { chunksOf, loadedFrom } from '../kv-driver.js';

@@ -17,7 +17,8 @@ import { sentinelRows } from '../sentinel-command.js';
 // master-replica replication. Fields about these features have the values that Redis shows when the feature is unused.
 //
 // `used_memory` is the memory of the tables, which `maxmemory` limits. The process uses more, as `used_memory_rss`
-// shows. The `allocator_*` fields describe the tables' arenas.
+// shows. The `allocator_*` fields describe the tables' arenas. `mem_fragmentation_bytes` is `used_memory_rss` minus
+// `used_memory`, so its ratio means little on a node with little data, as in Redis.
 //
 // Tools fail if a field is missing, so one that isn't measured is 0. It is omitted only if a 0 would be false, as for
 // `Keysizes`, `subexpiry`, `expired_subkeys`, `total_blocking_keys` and the event loop's statistics.
