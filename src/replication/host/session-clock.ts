@@ -1,5 +1,5 @@
 /**
- * The clock that dates sessions (docs/design/sessions.md). Shards only compare its times with each other, so it
+ * The clock that dates sessions (docs/design/sessions.md#expiry). Shards only compare its times with each other, so it
  * needn't tell the time of day. It must only be about the same on all nodes, and never fall behind the sessions that a
  * shard has seen. So it follows the latest clock that it hears of, and never goes backward.
  */

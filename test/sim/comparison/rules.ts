@@ -34,7 +34,7 @@ export class Rules {
   isUserStalled = false;
   /**
    * When a session last filled its user's share of a shard with replies that a fault kept it from releasing. That user's
-   * other connections wait until the shard drops them (docs/design/sessions.md).
+   * other connections wait until the shard drops them (docs/design/sessions.md#limits).
    */
   strandedAtMs = -Infinity;
   /** For each key, the keys that it has shared a command with. Their shards may have to decide on its lock. */

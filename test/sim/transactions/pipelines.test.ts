@@ -1,4 +1,4 @@
-/** What a connection's order across shards costs, and who pays (docs/design/requests.md#order). */
+/** What a connection's order across shards costs, and who pays (docs/design/requests.md#order-across-shards). */
 import { expect, test } from 'vitest';
 
 import { must } from '../../../src/foundation/base/index.js';

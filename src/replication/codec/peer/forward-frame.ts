@@ -13,7 +13,7 @@
  * If the highest bit of a request's length is set, the command is preceded by the client request's trace context as a
  * string16 (docs/design/cluster.md#traces-and-logs).
  *
- * `queueId` is a number that identifies the client's connection (docs/design/transactions.md#across-shards).
+ * `queueId` is a number that identifies the client's connection (docs/design/requests.md#waiting-at-the-leader).
  *
  * The other frame kinds are described below, next to their encoders.
  *

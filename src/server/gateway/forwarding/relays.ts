@@ -3,7 +3,8 @@
  * relay (docs/design/requests.md#relays). Also acts as a relay for other nodes.
  *
  * Invariants: a frame passes through at most one relay. Only commands and their responses are relayed. No relay is used
- * while the direct link is open, or during the first second after it breaks.
+ * while the direct link is open, or during the first second after it breaks. If the link fails in only one direction, the
+ * node that can't connect also uses a relay for its responses to commands that arrive directly.
  */
 import { ByteWriter, type MonoMs, type NodeId } from '../../../foundation/base/index.js';
 import { encodeRelayed, encodeUndelivered } from '../../../replication/codec/index.js';

@@ -8,6 +8,7 @@ const SEARCHED_CLIENTS_MAX = 30_000;
 /**
  * Clients that have commands pending at the same time get different IDs. Otherwise the leader would keep one's commands behind
  * the other's wait. Rotation alone doesn't ensure that: each HTTP request is a client, so it can come around within a second.
+ * A client may still get the ID of one that disconnected while its command was waiting, but only after a full rotation.
  */
 export class QueueIds {
   /** How many clients are using each ID. */

@@ -242,7 +242,8 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
 
   /**
    * Like `mustReadBeforeWrite`, for a write that removes data. The replies to the reads before it may then be the only copy
-   * of that data, so they must fit even if every value has the maximum size.
+   * of that data, so they must fit even if every value has the maximum size. Asking that of every write would allow
+   * only about ten reads before each write in a full cache.
    */
   mustReadBeforeRemoval(valueBytesMax: number): boolean {
     const { readValues } = this.pending;

@@ -5,7 +5,7 @@
  * new shards before any newer request (docs/design/moving-keys.md#rerouting). A cross-shard transaction starts once its
  * client has no other request in flight, and later requests wait for its result
  * (docs/design/transactions.md#across-shards). A request with `isInOrder` waits while its client has one in flight to
- * another shard. Those that have gathered by then run as one transaction (docs/design/requests.md#order).
+ * another shard. Those that have gathered by then run as one transaction (docs/design/requests.md#order-across-shards).
  *
  * Invariant: near the end of a slot migration, a shard is *sealed*: it rejects commands on the moving keys. If a sealed
  * shard might reject a command, the client's later commands aren't sent until that command finishes.

@@ -1,6 +1,6 @@
 /**
  * Sends writes in the node's own sessions, and looks up the outcome of writes whose responses were lost
- * (docs/design/sessions.md). A session is state in a shard that remembers the replies to one node's writes.
+ * (docs/design/sessions.md#node-sessions). A session is state in a shard that remembers the replies to one node's writes.
  *
  *   sent --response--> done
  *     |\--rejected--> resent with a new sequence

@@ -1,5 +1,5 @@
 /**
- * Chooses which of a client's held requests run together as one transaction (docs/design/requests.md#order).
+ * Chooses which of a client's held requests run together as one transaction (docs/design/requests.md#order-across-shards).
  * They are always the first ones, so the transaction keeps their order.
  */
 import { Consistency, type GroupId, type MonoMs } from '../../../foundation/base/index.js';

@@ -1,6 +1,6 @@
 /**
  * Finishes abandoned cross-shard transactions in the shards that this node leads
- * (docs/design/transactions.md#across-shards). A transaction first prepares its part in each shard, which locks
+ * (docs/design/transactions.md#recovery). A transaction first prepares its part in each shard, which locks
  * the keys. It commits by storing a commit record in one shard, called its primary. If a part stays prepared for too long,
  * the resolver asks the primary for the outcome. A timeout alone never releases a lock.
  */

@@ -1,4 +1,4 @@
-/** The clock that dates sessions never goes backward, and clients can't run it out (docs/design/sessions.md). */
+/** The clock that dates sessions never goes backward, and clients can't run it out (docs/design/sessions.md#expiry). */
 import { expect, test } from 'vitest';
 
 import { SessionClock } from '../../../../src/replication/host/session-clock.js';

@@ -1,4 +1,4 @@
-/** Sessions keep whole replies in a bounded store, which can't stay full (docs/design/sessions.md). */
+/** Sessions keep whole replies in a bounded store, which can't stay full (docs/design/sessions.md#limits). */
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../../src/foundation/base/index.js';
 import { encodeAcknowledge } from '../../../../../src/shard/kv/index.js';
