@@ -2,6 +2,8 @@
  * The module that the harness preloads into each server (`node --import`). It intercepts the process's disk and wall
  * clock and injects the faults that the harness requests (docs/internals/testing.md#how-faults-are-injected). The
  * server's own code isn't aware of it.
+ *
+ * It leaves V8's settings alone, so a restarted node pays for the optimizing compiler as it does in production.
  */
 import fs from 'node:fs';
 import { createRequire } from 'node:module';

@@ -3,6 +3,9 @@
  * protobufjs parses the files. The output calls only the wire reader and writer in src/foundation/base/protobuf, which
  * enforce the limits on untrusted input. proto/README.md lists the tags, and docs/design/clients.md#generated-protobuf
  * gives the reasons.
+ *
+ * It supports only the parts of proto3 that we use, and fails on others, such as floating-point and fixed-width numbers
+ * or recursive messages.
  */
 import assert from 'node:assert/strict';
 import path from 'node:path';

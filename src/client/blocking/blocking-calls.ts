@@ -1,5 +1,5 @@
 /**
- * Runs blocking commands (docs/design/clients.md#the-generic-call). A call waits for the client's earlier calls on its keys,
+ * Runs blocking commands (docs/design/clients.md#blocking-calls). A call waits for the client's earlier calls on its keys,
  * and is then sent to a node. If that node fails, the client looks up whether the call has taken anything, and
  * otherwise sends it to another node with the rest of its timeout. If a pop's caller has stopped waiting by then, the client
  * has the shard requeue the elements.

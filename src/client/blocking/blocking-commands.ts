@@ -1,6 +1,6 @@
 /**
  * Recognizes the commands that block. They don't go through the dispatcher, so the client has to know them before it
- * sends anything (docs/design/clients.md#the-generic-call). A test compares this file with the server's registry.
+ * sends anything (docs/design/clients.md#blocking-calls). A test compares this file with the server's registry.
  */
 import { copyBytes, decodeUtf8, encodeUtf8 } from '../../foundation/base/index.js';
 import { CALL_OPERATION, type DecodedReply } from '../../foundation/cache-codec/index.js';

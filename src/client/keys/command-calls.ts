@@ -213,6 +213,7 @@ export function knownCall(key: Uint8Array, command: string, args: readonly Uint8
 /**
  * Converts a write's reply. If that fails, it throws INCOMPLETE, because any other error would imply that the
  * write had no effect. The error includes the whole reply, because after a pop that is the only copy of the elements.
+ * Pushing them back would be a second write, which can fail, and the next pop would fail on the same element.
  */
 export function resultOfWrite<Result>(reply: DecodedReply, result: (reply: DecodedReply) => Result): Result {
   try {

@@ -1,5 +1,5 @@
 /**
- * Checks the tags of the value that one read finds (docs/design/clients.md#namespaces). The markers of the tags that the
+ * Checks the tags of the value that one read finds (docs/design/clients.md#tags). The markers of the tags that the
  * value is expected to have are read together with it, which saves a round trip.
  *
  * Such a marker may be read before the value is written. If it has the value's generation, the value is valid anyway,

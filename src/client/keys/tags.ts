@@ -1,5 +1,5 @@
 /**
- * Tags let one write invalidate many cached entries (docs/design/clients.md#namespaces). Each tag has one key, its
+ * Tags let one write invalidate many cached entries (docs/design/clients.md#tags). Each tag has one key, its
  * marker, which holds a random number called the tag's generation. An entry stores the generation that the tag had
  * before the entry's value was loaded. The entry is valid only while the marker still has that generation. The marker's
  * name depends only on the tag, so splits and merges don't affect it.

@@ -1,6 +1,6 @@
 /**
- * What the loaders of different processes share through the cluster: leases (docs/design/clients.md#namespaces), and the
- * outcomes of loads that stored nothing (docs/design/clients.md#leases-and-outcomes).
+ * What the loaders of different processes share through the cluster: leases, and the outcomes of loads that stored
+ * nothing (docs/design/clients.md#leases-and-outcomes).
  *
  * An outcome has its own key also because under the entry's key it would make SET NX fail. It includes the start of the
  * loader's error, which every user who may read the namespace's leases can read.

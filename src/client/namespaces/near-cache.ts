@@ -1,5 +1,5 @@
 /**
- * In-process copies of a namespace's values (docs/design/clients.md#namespaces).
+ * In-process copies of a namespace's values (docs/design/clients.md#near-caches).
  *
  * A copy is returned only if it is known to have been the key's value at most `maxStale` ago. A new copy counts as
  * current as of the time when the read that fetched it was sent.

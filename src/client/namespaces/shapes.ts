@@ -1,6 +1,6 @@
 /**
- * Lets two versions of a namespace share a key (docs/design/clients.md#namespaces). Each reads only its own entry, its
- * shape. A load keeps the other shape beside its own, and every other write drops it.
+ * Lets two versions of a namespace share a key (docs/design/clients.md#versions-of-a-namespace). Each reads only its
+ * own entry, its shape. A load keeps the other shape beside its own, and every other write drops it.
  *
  * The shape without a version is the ordinary entry, and the others are in a field that older SDKs skip, and drop when
  * they write. EXPIRE moves both shapes' lifetimes by the same amount, and so does a `touch` that is interrupted after

@@ -1,6 +1,6 @@
 /**
  * Carries the Pub/Sub messages that are published inside a shard, such as a script's, to the nodes that have subscribers
- * (docs/design/reads.md#the-cluster-bus). Every replica produces the same messages when it applies an entry,
+ * (docs/design/reads.md#messages-from-shards). Every replica produces the same messages when it applies an entry,
  * and the leader sends them.
  *
  *   shardMessages       u32 shard | u64 the sender's term | u64 the batch's number | messages (shard/protocol/messages.ts)

@@ -34,7 +34,7 @@ export function isLockValue(bytes: Uint8Array, start: number, end: number): bool
   return start + i === end || bytes[start + i] === SPACE;
 }
 
-/** Whether this is the placeholder that the SDK stores while it loads a value (docs/design/clients.md#values). */
+/** Whether this is the placeholder that the SDK stores while it loads a value (docs/design/clients.md#leases-and-outcomes). */
 export function isLoadLease(bytes: Uint8Array, start: number, end: number): boolean {
   return (
     end - start === 4 &&

@@ -1,7 +1,7 @@
 /**
  * The bytes of a key whose namespace has a `version`. Each version's entry is a shape, and a key has at most two
- * (docs/design/clients.md#namespaces). To a reader that knows nothing of shapes, the bytes are an ordinary envelope with
- * the entry that has no version, or with no value at all.
+ * (docs/design/clients.md#versions-of-a-namespace). To a reader that knows nothing of shapes, the bytes are an ordinary
+ * envelope with the entry that has no version, or with no value at all.
  */
 import { concatBytes, EMPTY_BYTES } from '../base/index.js';
 import {

@@ -1,7 +1,7 @@
 /**
  * Runs a continuous archive: a full backup, then a cut at each interval, and periodically a new full backup
- * (docs/design/copies.md#backups-and-the-archive). A cut is one log index per shard, which together form a consistent state that can
- * be restored.
+ * (docs/design/copies.md#backups-and-the-archive). A cut is one log index per shard, which together form a consistent
+ * state that can be restored.
  */
 import { QuorateError } from '../../foundation/base/errors/index.js';
 import { Backoff, META_GROUP } from '../../foundation/base/index.js';

@@ -1,7 +1,7 @@
 /**
  * Writes one backup's directory: a checkpoint of each shard, the logs from each checkpoint up to a cut, and finally the
  * cut's manifest. A cut is one log index per shard, chosen so that together they form a consistent state. A continuous
- * backup, called an archive, then keeps adding cuts (docs/design/copies.md). No other
+ * backup, called an archive, then keeps adding cuts (docs/design/copies.md#backups-and-the-archive). No other
  * writer ever adds to the same directory.
  */
 import { QuorateError } from '../../foundation/base/errors/index.js';

@@ -1,6 +1,6 @@
 /**
  * Rebuilds one shard from its backup files, using the same state machine as the nodes, and reads its keys
- * (docs/design/copies.md).
+ * (docs/design/copies.md#restores).
  */
 import {
   appendCommand,

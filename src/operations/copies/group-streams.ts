@@ -1,7 +1,7 @@
 /**
  * Remembers which of the copied keys are streams with consumer groups. Redis sends no keyspace notification when a
  * consumer reads, claims or acknowledges an entry, so these streams have to be read again
- * (docs/design/copies.md#following-a-source).
+ * (docs/design/copies.md#notifications).
  *
  * Only streams that differ are written, so that an idle consumer's polls don't make `--merge` overwrite the others. Still,
  * while any consumer is active, Redis serves a DUMP of each of these streams up to four times a second.

@@ -1,6 +1,6 @@
 /**
  * A source's *history* is a line of text that identifies the writes that it has had. A copy continues only from a source
- * that still has them, because it would otherwise repeat the source's loss (docs/design/copies.md#following-a-source).
+ * that still has them, because it would otherwise repeat the source's loss (docs/design/copies.md#lost-data).
  */
 import { QuorateError } from '../../foundation/base/errors/index.js';
 

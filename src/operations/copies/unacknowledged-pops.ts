@@ -1,7 +1,7 @@
 /**
  * Keeps exports and standbys from losing popped elements that their source may still requeue. Such a pop is
- * unacknowledged:
- * its elements are in none of the keys, and may not have reached a client (docs/design/copies.md#what-copies-keep).
+ * unacknowledged: its elements are in none of the keys, and may not have reached a client
+ * (docs/design/copies.md#what-copies-keep).
  */
 import { EMPTY_BYTES, slotOfKey } from '../../foundation/base/index.js';
 import type { BulkClient, KeyState } from '../../client/index.js';

@@ -1,5 +1,5 @@
 /**
- * Read leases, which let a replica serve linearizable reads without any message (docs/design/reads.md#linearizable-reads).
+ * Read leases, which let a replica serve linearizable reads without any message (docs/design/reads.md#leases).
  *
  *   voter's promise   |------------------------------------|   it elects no other leader
  *   leader's lease   |--------------------------------|        a quorum has promised

@@ -2,6 +2,7 @@
  * ReadIndex (Raft thesis, section 6.4). A read waits until a quorum confirms that the leader was still the leader when
  * the read arrived. One such exchange is called a read round. A follower requests a read index from its leader. If the two
  * form a quorum, the request itself confirms the leader, and no round is needed (docs/design/reads.md#linearizable-reads).
+ * Forwarded reads have no such shortcut, because a node whose follower could confirm the leader rarely forwards reads.
  */
 import type { LogIndex, ReplicaId } from '../../foundation/base/index.js';
 import { homeOf, isQuorumOfTwo, isVoter, quorumNumber } from './configuration.js';

@@ -1,6 +1,6 @@
 /**
  * Trace events for checking the core against a formal model of Raft. Names and fields match the model (see
- * docs/internals/testing.md). This file has only the data types; tracer.ts emits the events.
+ * docs/internals/testing.md#models-and-traces). This file has only the data types; tracer.ts emits the events.
  */
 import type { LogIndex, ReplicaId, Term } from '../../foundation/base/index.js';
 

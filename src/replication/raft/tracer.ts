@@ -1,6 +1,7 @@
 /**
  * Emits an event for each step of a replica, so that a run can be checked against a model of Raft
- * (docs/internals/testing.md). Production has no tracer. Every caller checks for null first, so no events are built.
+ * (docs/internals/testing.md#models-and-traces). Production has no tracer. Every caller checks for null first, so no
+ * events are built.
  *
  * In the model, a replica sends itself two kinds of message that the Raft core (the code in this directory) doesn't
  * send. One is a candidate's own vote, and the other is a leader's acknowledgment of its own entries. The core hands

@@ -354,7 +354,10 @@ function sessionBytesOf(flags: number): number {
   return (flags & SESSION_KINDS) === SESSION_KINDS ? 2 * SESSION_FIELDS_BYTES : SESSION_FIELDS_BYTES;
 }
 
-/** Whether the write is a try of a blocking call whose client may look up what it took (docs/design/clients.md#the-generic-call). */
+/**
+ * Whether the write is a try of a blocking call whose client may look up what it took
+ * (docs/design/clients.md#blocking-calls).
+ */
 export function hasCallSession(bytes: Uint8Array, commandStart: number): boolean {
   return ((bytes[commandStart + 1] as number) & SESSION_KINDS) === SESSION_KINDS;
 }

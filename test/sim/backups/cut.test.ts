@@ -1,6 +1,6 @@
 /**
  * A cut is one consistent point across all shards, regardless of clocks, leader changes, transactions and slot
- * migrations (docs/design/copies.md).
+ * migrations (docs/design/copies.md#the-cut).
  */
 import { expect, onTestFinished, test, vi } from 'vitest';
 

@@ -1,6 +1,6 @@
 /**
- * The durability campaigns (docs/internals/testing.md). CI runs a short version. QUORATE_TEST_LENGTH=long runs them in
- * full and prints their counts.
+ * The durability campaigns (docs/internals/testing.md#durability-campaigns). CI runs a short version.
+ * QUORATE_TEST_LENGTH=long runs them in full and prints their counts.
  */
 import { expect, test } from 'vitest';
 import { IS_LONG, seedsToPlay } from '../../support/runner/run-length.js';

@@ -1,6 +1,6 @@
 /**
  * Scenarios for what a node adds to the leases of its Raft cores: their clock, their allowance for drift, and the promise
- * record on its disk (docs/design/reads.md#linearizable-reads). The cores themselves are attacked in mutants/lease-arena.ts.
+ * record on its disk (docs/design/reads.md#leases). The cores themselves are attacked in mutants/lease-arena.ts.
  */
 import assert from 'node:assert/strict';
 

@@ -1,4 +1,4 @@
-/** Mutants that each remove one condition that read leases rely on (docs/design/reads.md#linearizable-reads). */
+/** Mutants that each remove one condition that read leases rely on (docs/design/reads.md#leases). */
 import type { Mutant } from './mutant.js';
 
 const LEADER_MUTANTS: readonly Mutant[] = [

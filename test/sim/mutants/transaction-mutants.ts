@@ -1,6 +1,6 @@
 /**
  * Mutants that each break one rule of cross-shard transactions (docs/design/transactions.md#across-shards) or
- * of a backup's cut (docs/design/copies.md).
+ * of a backup's cut (docs/design/copies.md#the-cut).
  */
 import { TRANSACTION_RUNS } from '../transactions/runs.js';
 import type { TRANSACTION_SCENARIOS } from '../transactions/scenarios.js';

@@ -77,7 +77,7 @@ export interface RunReport {
   readonly marks: ReadonlyMap<Mark, number>;
   /** The nodes' last log lines. Only set for a failed run. */
   readonly logs: readonly string[];
-  /** Returns the history as JSON lines (docs/internals/testing.md). */
+  /** Returns the history as JSON lines (docs/internals/testing.md#the-history). */
   readonly history: () => string;
   readonly acknowledged: number;
   readonly failed: number;

@@ -1,7 +1,7 @@
 /**
- * Three nodes under write load, for the durability campaigns (docs/internals/testing.md). Each round cuts the power or
- * flips a bit, waits until the cluster has recovered, and reads every key. It throws on a lost write, an incorrect
- * reply or a safety violation.
+ * Three nodes under write load, for the durability campaigns (docs/internals/testing.md#durability-campaigns). Each
+ * round cuts the power or flips a bit, waits until the cluster has recovered, and reads every key. It throws on a lost
+ * write, an incorrect reply or a safety violation.
  */
 import assert from 'node:assert/strict';
 

@@ -5413,7 +5413,7 @@ export const CONTROL_SERVICE = {
   order: { path: '/quorate.v1.Control/Order', request: ORDER_REQUEST, response: ORDER_RESPONSE },
   /** Nodes only, used by BackupCut. Sent to each node that leads a shard. */
   cutStep: { path: '/quorate.v1.Control/CutStep', request: CUT_STEP_REQUEST, response: CUT_STEP_RESPONSE },
-  /** The remaining calls implement `quorate backup` and `quorate restore`. Nodes don't forward them, so each must be sent to the right node. See docs/design/copies.md and docs/design/copies.md#restores.  BackupBegin is sent to the meta group's leader. It either rejects the backup or returns the timestamp for the backup's name. */
+  /** The remaining calls implement `quorate backup` and `quorate restore`. Nodes don't forward them, so each must be sent to the right node. See docs/design/copies.md.  BackupBegin is sent to the meta group's leader. It either rejects the backup or returns the timestamp for the backup's name. */
   backupBegin: { path: '/quorate.v1.Control/BackupBegin', request: BACKUP_BEGIN_REQUEST, response: BACKUP_BEGIN_RESPONSE },
   /** Sent to the meta group's leader. Takes a cut, which is the position of every shard at a single point in time. */
   backupCut: { path: '/quorate.v1.Control/BackupCut', request: BACKUP_CUT_REQUEST, response: BACKUP_CUT_RESPONSE },

@@ -1,6 +1,6 @@
 /**
  * Receives a Redis server's changes through keyspace notifications, for servers that reject PSYNC, as most managed
- * services do (docs/design/copies.md#following-a-source). Notifications are lost when the connection drops, so all keys
+ * services do (docs/design/copies.md#notifications). Notifications are lost when the connection drops, so all keys
  * are compared after every connect. What the notifications don't account for is compared too: now and then while
  * following, and at once for a promotion.
  */

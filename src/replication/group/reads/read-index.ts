@@ -1,4 +1,4 @@
-/** Where reads get their read index (docs/design/reads.md and 0187-local-reads.md). */
+/** Where reads get their read index (docs/design/reads.md#linearizable-reads). */
 import {
   ANY_STALENESS_MS,
   Consistency,
@@ -22,7 +22,7 @@ const FOLLOWER_WAIT_MS_MIN = 2;
 
 /**
  * Obtains a read index for each batch of reads. The replica must apply the log up to that index before it serves the
- * batch (docs/design/reads.md). `ReadIndexSource` lists the possible sources of an index.
+ * batch (docs/design/reads.md#linearizable-reads). `ReadIndexSource` lists the possible sources of an index.
  *
  * Bounded-staleness reads use an index that the replica learned earlier. That index's age is measured only on this
  * node's monotonic clock, so no other node's clock has to be trusted. Once the newest index is older than half the
@@ -314,7 +314,7 @@ const NEVER: IndexAt = { index: 0, asOfMs: -Infinity };
 
 /**
  * The commit indexes that a replica has learned from its leader, each with the time of the request
- * (docs/design/reads.md). Such an index covers every write that was acknowledged before the request, so a state
+ * (docs/design/reads.md#stale-reads). Such an index covers every write that was acknowledged before the request, so a state
  * that has applied it is up to date as of that time.
  *
  * The newest index may not be applied yet, and never will be if its entries don't arrive. `newestApplied` therefore

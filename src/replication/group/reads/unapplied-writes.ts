@@ -1,6 +1,6 @@
 /**
  * The keys that a follower's unapplied entries may change. A read of other keys would return the same after those
- * entries, so it doesn't wait for their commit or for the follower's disk (docs/design/reads.md#linearizable-reads).
+ * entries, so it doesn't wait for their commit or for the follower's disk (docs/design/reads.md#reads-at-followers).
  *
  * Entries are examined only when a read needs them, and at most once while they stay unapplied.
  */

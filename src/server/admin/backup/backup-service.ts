@@ -1,6 +1,6 @@
 /**
  * Handles the calls from `quorate backup`, and exports metrics about the last backup and the archive
- * (docs/design/copies.md). The archive is the continuous backup that `quorate backup archive` writes.
+ * (docs/design/copies.md#backups-and-the-archive). The archive is the continuous backup that `quorate backup archive` writes.
  */
 import {
   META_GROUP,

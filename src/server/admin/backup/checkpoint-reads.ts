@@ -1,4 +1,4 @@
-/** Writes checkpoints for backups, and serves them in pages (docs/design/copies.md). */
+/** Writes checkpoints for backups, and serves them in pages (docs/design/copies.md#backups-and-the-archive). */
 import type { MonoMs } from '../../../foundation/base/index.js';
 import type { Replica } from '../../../replication/group/index.js';
 import type { Clock, ControlFailure, ControlMethods, Timers } from '../../../foundation/ports/index.js';

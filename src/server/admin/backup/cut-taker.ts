@@ -1,6 +1,6 @@
 /**
  * Takes a cut: the log positions of all shards at a single point in time, plus the cluster's settings
- * (docs/design/copies.md). It queries the leaders twice. If no position changed in between, all shards were at
+ * (docs/design/copies.md#the-cut). It queries the leaders twice. If no position changed in between, all shards were at
  * those positions at the same time. Writes are paused between the two queries to make that likely. Correctness doesn't
  * depend on the pause, so a failure just leads to another attempt.
  */

@@ -1,6 +1,6 @@
 /**
  * Serves the local replicas' committed entries to backups, and retains the entries that backups haven't read yet
- * (docs/design/copies.md).
+ * (docs/design/copies.md#backups-and-the-archive).
  */
 import {
   APPENDED_ENTRY_BYTES_MAX,

@@ -1,6 +1,6 @@
 /**
  * Pauses writes on the shards that this node leads, and reports their log positions. The positions of all shards
- * together form a *cut*: a consistent state that a backup can restore (docs/design/copies.md).
+ * together form a *cut*: a consistent state that a backup can restore (docs/design/copies.md#the-cut).
  */
 import {
   ByteWriter,

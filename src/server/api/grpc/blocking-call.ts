@@ -1,5 +1,5 @@
 /**
- * A generic call that may block, such as BLPOP (docs/design/clients.md#the-generic-call). The gateway does the waiting. Each
+ * A generic call that may block, such as BLPOP (docs/design/clients.md#blocking-calls). The gateway does the waiting. Each
  * call is a gateway client of its own, so that it holds back nothing else on its stream.
  *
  * Invariant: the owner gets exactly one result, unless it calls `close` first.

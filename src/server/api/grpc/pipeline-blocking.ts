@@ -1,5 +1,5 @@
 /**
- * The blocking calls of one Pipeline stream (docs/design/clients.md#the-generic-call). Each starts once the stream's earlier
+ * The blocking calls of one Pipeline stream (docs/design/clients.md#blocking-calls). Each starts once the stream's earlier
  * operations have finished.
  */
 import type { UndeliveredPops } from '../../gateway/port.js';

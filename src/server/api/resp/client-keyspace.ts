@@ -3,7 +3,7 @@
  *
  * A Redis Cluster client sends such a command to each master that it knows, and combines the replies. No redirect tells it
  * that its list is outdated, so a node must not silently leave out a shard that the client may still expect here
- * (docs/design/clients.md#redis-listeners).
+ * (docs/design/clients.md#one-server-behind-a-shared-address).
  */
 import { ALL_SLOTS } from '../../../foundation/base/index.js';
 import type { ClusterDirectory } from '../../../foundation/topology/index.js';

@@ -1,6 +1,6 @@
 /**
  * Runs CLIENT LIST, KILL, UNBLOCK, PAUSE and UNPAUSE on all nodes, so that the cluster looks like one server behind a
- * shared address (docs/design/clients.md#redis-listeners).
+ * shared address (docs/design/clients.md#one-server-behind-a-shared-address).
  *
  *   clientsRequest   u8 action | u64 milliseconds | (u8 filter kind | u32 length + value)…
  *   its reply        u8 status | u32 clients that matched | their lines, for a list

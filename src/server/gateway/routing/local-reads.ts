@@ -1,5 +1,5 @@
 /**
- * Gives reads to this node's follower instead of sending them to the leader (docs/design/reads.md#linearizable-reads).
+ * Gives reads to this node's follower instead of sending them to the leader (docs/design/reads.md#order).
  * If this node has no replica of the shard, a neighbor's follower takes its place (neighbors.ts).
  *
  * Invariant: a client's linearizable reads on a shard are either all at one follower or all on their way to the leader, so

@@ -1,6 +1,6 @@
 /**
  * The internal command that stands for a PUBLISH in a transaction, so that the message takes its place in the shard's log
- * (docs/design/reads.md#the-cluster-bus).
+ * (docs/design/reads.md#messages-from-shards).
  *
  *   publish-with key messages
  *

@@ -21,7 +21,7 @@ export const CURSOR_CHANGE_COUNTS = 2 ** 5;
 export interface ScanCursor extends ScanRange {
   /**
    * The number of routing or placement changes so far, modulo `CURSOR_CHANGE_COUNTS`. If it differs from the cluster's
-   * current count, the scan restarts.
+   * current count, the scan restarts. An exact multiple of that many changes between two calls goes undetected.
    */
   readonly changeCount: number;
   /** True if a scan of one node's shards now covers all shards, because keys moved between shards during the scan. */

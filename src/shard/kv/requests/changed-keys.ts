@@ -1,5 +1,5 @@
 /**
- * Finds the keys that a log entry may change, without applying it (docs/design/reads.md#linearizable-reads). This never
+ * Finds the keys that a log entry may change, without applying it (docs/design/reads.md#reads-at-followers). This never
  * throws, whatever the input.
  */
 import { ENTRY_HEADER_BYTES, readU32 } from '../../../foundation/base/index.js';

@@ -1,5 +1,5 @@
 /**
- * The keys that a follower's reads have found since it last told its leader (docs/design/reads.md#linearizable-reads). The
+ * The keys that a follower's reads have found since it last told its leader (docs/design/reads.md#reads-at-followers). The
  * leader needs them for idle times, and to bring cold items back into memory. They aren't replicated.
  */
 

@@ -1,7 +1,7 @@
 /**
  * CLIENT TRACKING … REDIRECT sends a connection's invalidations to another connection, the target. This file finds the
  * target, and forwards the invalidations if the target is on another node
- * (docs/design/clients.md#redis-listeners). The nodes exchange these messages:
+ * (docs/design/clients.md#one-server-behind-a-shared-address). The nodes exchange these messages:
  *
  *   redirectQuery    u64 client
  *   its reply        u8 1 if the client is connected

@@ -1,7 +1,7 @@
 /**
  * Gives a client with CLIENT TRACKING the invalidations for its own writes in time
- * (docs/design/reads.md#the-order-of-signals). An invalidation follows the replies to all commands received so far. So it
- * is enough to hold back a write's result until its invalidations are queued.
+ * (docs/design/reads.md#a-clients-own-invalidations). An invalidation follows the replies to all commands received so
+ * far. So it is enough to hold back a write's result until its invalidations are queued.
  *
  *   sent --each cached key that it names is invalidated-----------------------> delivered
  *     \--result--> held --the same, or the node has all of the shard's changes--^

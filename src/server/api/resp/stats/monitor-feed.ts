@@ -1,6 +1,6 @@
 /**
  * Sends every command to the MONITOR clients on this and other nodes
- * (docs/design/clients.md#redis-listeners). Other nodes get one cluster bus message per line of
+ * (docs/design/clients.md#one-server-behind-a-shared-address). Other nodes get one cluster bus message per line of
  * MONITOR output, with this topic and payload:
  *
  *   monitorLine   the line, as UTF-8

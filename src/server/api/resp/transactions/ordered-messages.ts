@@ -1,6 +1,6 @@
 /**
  * Adds a transaction's PUBLISH commands to the transaction itself, so that the shard's leader sends their messages in the
- * order of the writes (docs/design/reads.md#the-cluster-bus). They remain late commands (late-commands.ts),
+ * order of the writes (docs/design/reads.md#messages-from-shards). They remain late commands (late-commands.ts),
  * but then only find out how many clients got each message.
  *
  * Each node counts a message's receivers under its random receipt, and the client's node collects the counts through

@@ -1,5 +1,5 @@
 /**
- * Each kind of listener gives one answer to every probe (docs/design/clients.md#sentinel). The errors are those of
+ * Each kind of listener gives one answer to every probe (docs/design/clients.md#redis-listeners). The errors are those of
  * Redis 8.8 in the same mode. test/sim/nodes/sentinel.test.ts covers the choice of the primary.
  */
 import { beforeEach, describe, expect, it, test } from 'vitest';
