@@ -35,7 +35,7 @@ export function versionProblems(versions: Readonly<Record<string, unknown>>, tag
   return problems;
 }
 
-/** A version may be tagged or published only with its archive (docs/internals/formats.md#changing-a-format). */
+/** A version may be tagged or published only with its archive (docs/internals/formats.md#released-and-unreleased-data). */
 export function freezeProblems(version: string): string[] {
   const archive = `test/releases/${version}.tar.gz`;
   if (existsSync(archive)) return [];

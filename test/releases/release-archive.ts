@@ -1,6 +1,6 @@
 /**
  * A release archive, `test/releases/VERSION.tar.gz`, records the formats of one released version, so that later builds
- * can prove that they still read them (docs/internals/formats.md#changing-a-format). It contains:
+ * can prove that they still read them (docs/internals/formats.md#released-and-unreleased-data). It contains:
  *
  *   golden/                  the files of test/golden at that version
  *   data/                    the data directory of a node that was killed during a split

@@ -50,9 +50,10 @@ const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
  * Given the size of the journal file, returns the log's other sizes and a function that opens its LevelDB stores
  * (docs/design/storage.md#the-log).
  *
- * A drain moves data from the journal into LevelDB. To save memory, LevelDB's write buffer is small. Under load, a
- * single drain fills the buffer, so the buffer never holds the data of two drains. A generation (one LevelDB database
- * of entries) stays below 100 MiB, the size at which LevelDB starts moving tables to the next level.
+ * A drain moves data from the journal into LevelDB. LevelDB's write buffer is small, because each thread of the pool
+ * has its own heap, which keeps the size of the largest buffers that it has held. Under load, a single drain fills the
+ * buffer, so the buffer never holds the data of two drains. A generation (one LevelDB database of entries) stays below
+ * 100 MiB, the size at which LevelDB starts moving tables to the next level.
  */
 export function levelLog(
   journalBytes: number,

@@ -74,6 +74,7 @@ export class TlsAcceptor {
       handshakeTimeout: handshakeMs,
       ...(protocols === undefined ? {} : { ALPNProtocols: [...protocols] }),
     });
+    // The new context has new ticket keys, so TLS sessions from the old certificates aren't resumed.
     certificates.onChange(() => server.setSecureContext(tlsFilesOf(certificates.loaded)));
     server.on('secureConnection', (socket) => {
       socket.on('error', () => undefined); // 'close' follows

@@ -115,9 +115,10 @@ export function noSuchNode(state: MetaState, id: NodeId): string {
 
 // ---- upgrade ----------------------------------------------------------------------------------------------------
 //
-// Rules for the cluster version (docs/internals/formats.md#changing-a-format): which nodes may join, and whether the version
-// can be raised. Both are decided when a command is applied, from the state in the log. So if a raise races with the
-// registration of a node that doesn't support the new version, whichever comes second in the log is rejected.
+// Rules for the cluster version (docs/internals/formats.md#raising-the-cluster-version): which nodes may join, and
+// whether the version can be raised. Both are decided when a command is applied, from the state in the log. So if a
+// raise races with the registration of a node that doesn't support the new version, whichever comes second in the log
+// is rejected.
 
 /** Reads the operand of the `raise` command, which is the new cluster version as a u32. */
 export function readRaise(r: ByteReader): number {

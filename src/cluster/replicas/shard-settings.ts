@@ -311,8 +311,9 @@ export class ShardSwitches {
 }
 
 /**
- * Writes the cluster version to the shards' logs (docs/internals/formats.md#changing-a-format). After the meta group raises
- * the version, each shard's leader keeps appending `raiseVersion` to the shard's log until it is applied.
+ * Writes the cluster version to the shards' logs (docs/internals/formats.md#raising-the-cluster-version). After the
+ * meta group raises the version, each shard's leader keeps appending `raiseVersion` to the shard's log until it is
+ * applied.
  */
 export class ShardVersions {
   /** Groups led by this node that may have an older version, with the time to append the command next. */

@@ -4,7 +4,7 @@
  * by one. The old behavior must be kept until `CLUSTER_VERSION_MIN` is raised too.
  */
 
-/** The version of release 0.1.0. Earlier versions are rejected (docs/internals/formats.md#changing-a-format). */
+/** The version of release 0.1.0. Earlier versions are rejected (docs/internals/formats.md#released-and-unreleased-data). */
 export const FIRST_CLUSTER_VERSION = 7;
 
 /** The version that follows release 0.1.0. Whatever that release would apply or read differently waits for it. */

@@ -43,7 +43,7 @@ export function finishEntry(w: ByteWriter, timestampMs: ShardMs, count: number):
   w.putU32(9, count);
 }
 
-/** How a shard's time differs from the wall clock (docs/design/time.md). */
+/** How a shard's time differs from the wall clock (docs/design/time.md#a-shards-time). */
 export interface WallOffset {
   /** How far the shard's time plus `lagMs` is ahead of the wall clock. It shrinks to 0 over time. */
   readonly aheadMs: number;

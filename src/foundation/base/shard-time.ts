@@ -1,5 +1,5 @@
 /**
- * Converts between a shard's time and the wall clock (docs/design/time.md). A shard stores only its own
+ * Converts between a shard's time and the wall clock (docs/design/time.md#a-shards-time). A shard stores only its own
  * time, which never goes backward. Clients, other shards and backups use wall-clock time, so a time is converted whenever
  * it enters or leaves a shard.
  *

@@ -1,4 +1,4 @@
-/** Where a node's cluster time comes from (docs/design/time.md). A higher value is more reliable. */
+/** Where a node's cluster time comes from (docs/design/time.md#the-clusters-time). A higher value is more reliable. */
 export const TimeSource = {
   /** The node has only wall clocks that no majority confirms. Other nodes don't use this time. */
   none: 0,

@@ -147,7 +147,10 @@ export interface NodeAuthenticator {
   setClusterTime(clock: Clock): void;
   /** Closes the incoming connections that were accepted only because the policy was open. */
   closeUnproven(): void;
-  /** An embedded node's password, which is derived from the cluster secret. Null if the cluster hasn't agreed on one. */
+  /**
+   * An embedded node's password. It is derived from the cluster secret, so that it is the same on all nodes, as the SDK
+   * needs, and survives restarts without another file. It doesn't admit servers. Null if no secret is agreed yet.
+   */
   nodePassword(): string | null;
   /** `done` receives null if the request is rejected or gets no response. */
   fetchSecret(address: string, done: (fetched: FetchedSecret | null) => void): void;

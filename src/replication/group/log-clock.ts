@@ -1,5 +1,5 @@
 /**
- * The clock that a group's leader uses to timestamp entries (docs/design/time.md). Items expire
+ * The clock that a group's leader uses to timestamp entries (docs/design/time.md#a-shards-time). Items expire
  * according to these timestamps, so the clock never goes backward, and advances faster than the monotonic clock only
  * to follow the cluster's time.
  *

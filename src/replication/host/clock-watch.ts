@@ -1,4 +1,4 @@
-/** Keeps this node from leading while its own wall clock is wrong (docs/design/time.md). */
+/** Keeps this node from leading while its own wall clock is wrong (docs/design/time.md#the-clusters-time). */
 import {
   CLOCK_OFFSET_MAX_MS,
   TimeSource,

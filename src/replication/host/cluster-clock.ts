@@ -1,4 +1,4 @@
-/** A node's view of the cluster's time (docs/design/time.md). */
+/** A node's view of the cluster's time (docs/design/time.md#the-clusters-time). */
 import {
   CLOCK_AGREEMENT_MS,
   CLOCK_OFFSET_MAX_MS,

@@ -7,9 +7,10 @@
  *
  * The first line identifies the directory layout. Only its number differs between formats, so any build can recognize a
  * format that it doesn't support. The second line is the lowest cluster version that can read everything in the
- * directory (docs/internals/formats.md#changing-a-format). That line is updated after the cluster version is raised, so it
- * may be too low after a crash. In that case an older build still exits as soon as it finds the newer version in the
- * log. An encrypted directory has the third line `encrypted`, so that its data isn't taken for corrupt if KEYS is lost.
+ * directory (docs/internals/formats.md#raising-the-cluster-version). That line is updated after the cluster version is
+ * raised, so it may be too low after a crash. In that case an older build still exits as soon as it finds the newer
+ * version in the log. An encrypted directory has the third line `encrypted`, so that its data isn't taken for corrupt
+ * if KEYS is lost.
  */
 import {
   decodeUtf8,

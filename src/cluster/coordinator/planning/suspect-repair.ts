@@ -1,6 +1,6 @@
 /**
  * Replaces suspect replicas, which are followers that may have lost entries they acknowledged
- * (docs/design/raft.md#membership-changes). The group's leader adds a successor with a new id as a learner on the same node.
+ * (docs/design/raft.md#suspect-replicas). The group's leader adds a successor with a new id as a learner on the same node.
  * One joint consensus change then swaps the two.
  *
  * Each node does this for the groups that it leads. A rejected change is retried at the next poll. If a new leader

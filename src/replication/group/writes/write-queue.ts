@@ -73,9 +73,9 @@ const LONG_ENTRY_MS_PER_BYTE_MAX = 250 / (1024 * 1024);
  * A leader holds commands back during a leadership transfer, and until its first entry is committed and the
  * earlier ones are applied, because its timestamps depend on theirs. Rejecting them
  * would send clients looking for a leader that no node knows yet. A shard's leader also holds them just after its clock
- * has jumped (docs/design/time.md). The commands are proposed when the reason has passed. If leadership is lost, they are rejected, with a hint about the new leader if it
- * is known. A hold that exceeds `HOLD_MS_MAX` or `HELD_BATCHES_MAX` is abandoned, and all commands are rejected until
- * the leader can propose again.
+ * has jumped (docs/design/time.md#the-clusters-time). The commands are proposed when the reason has passed. If leadership
+ * is lost, they are rejected, with a hint about the new leader if it is known. A hold that exceeds `HOLD_MS_MAX` or
+ * `HELD_BATCHES_MAX` is abandoned, and all commands are rejected until the leader can propose again.
  */
 export class WriteQueue {
   private readonly open = new WriteBatchBuilder();
@@ -89,7 +89,7 @@ export class WriteQueue {
   /** The current hold has exceeded one of its limits. */
   private isHoldGivenUp = false;
   /**
-   * Set while a cut (a consistent point for a backup) is being taken (docs/design/copies.md). Nothing is
+   * Set while a cut (a consistent point for a backup) is being taken (docs/design/copies.md#the-cut). Nothing is
    * proposed during that time. The caller limits the duration.
    */
   isPaused = false;

@@ -1,5 +1,6 @@
 /**
- * Encrypts checkpoint files. Their users see the plaintext, at its own offsets.
+ * Encrypts checkpoint files. Their users see the plaintext, at its own offsets. A file is divided into blocks, so
+ * that a snapshot transfer can resume at any offset.
  *
  *   file    "QUORENC1" | a record with the file's 16 random id bytes | block…
  *   block   a record with 16 KiB (fewer in the last block), whose context is the file's id and the u32 block number

@@ -144,7 +144,10 @@ export class Journal {
     this.drainedPosition = position;
   }
 
-  /** Overwrites all batches with zeros. The journal must be suspended and drained, with no write in flight. */
+  /**
+   * Overwrites all batches with zeros. The journal must be suspended and drained, with no write in flight. Afterward, it
+   * can't make up for a drain that the state store loses. The watermark reveals such a loss, and all replicas are replaced.
+   */
   wipe(done: Done): void {
     const { position, ringBytes, header } = this;
     assert(this.isSuspended && this.drainedPosition === position, 'the journal is wiped while it is in use');

@@ -275,7 +275,7 @@ class GroupRecovery {
 
   /**
    * The first entry to verify at startup. Startup doesn't need the entries that the newest checkpoint covers, so they
-   * are verified only when they are read (docs/design/storage.md#the-log). All of a suspect replica's entries are
+   * are verified only when they are read (docs/design/storage.md#recovery). All of a suspect replica's entries are
    * verified now, because recovering from lost quorum may rely on its log.
    */
   get firstIndexToVerify(): LogIndex {

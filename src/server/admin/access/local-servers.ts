@@ -1,6 +1,6 @@
 /**
  * Decides which servers on this machine may connect to a node on loopback without the cluster secret, a join token or a
- * certificate (docs/design/security.md#node-authentication). A node has access to everything, so that is allowed only while
+ * certificate (docs/design/security.md#open-nodes). A node has access to everything, so that is allowed only while
  * any local client could create a join token anyway.
  */
 import { ADMIN_USER, type AccessControl } from '../../access/index.js';

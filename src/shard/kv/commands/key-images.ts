@@ -8,7 +8,7 @@
  * The tick (state/request-clock.ts) makes TIME increase for the scripts that write a key, whichever shard runs them.
  *
  * If a shard only estimates the wall clock, the estimate may be corrected while an image is on its way, which would
- * shorten the key's life (docs/design/time.md). The form then has the flag `ESTIMATED`, the tick is at
+ * shorten the key's life (docs/design/time.md#a-shards-time). The form then has the flag `ESTIMATED`, the tick is at
  * least the estimated time, and the importing shard extends the expiries by how much later its own time is.
  */
 import {

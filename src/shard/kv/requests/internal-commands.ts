@@ -17,7 +17,7 @@
  * - `setCeiling` begins an entry while a node is near its memory limit (docs/design/memory.md#the-containers-limit). It applies
  *   only to that entry. So does `limitLeases` (state/leases.ts).
  * - `mark` changes nothing. It gives replicas a log index at which to compare their states.
- * - `raiseVersion` raises the cluster version of the shard's log (docs/internals/formats.md#changing-a-format). A build
+ * - `raiseVersion` raises the cluster version of the shard's log (docs/internals/formats.md#raising-the-cluster-version). A build
  *   that doesn't support that version stops before it applies the entry, and so never applies later entries.
  * - `skipVersions` makes a restored cluster's item versions start above those of the old cluster, so that fencing
  *   tokens keep increasing.

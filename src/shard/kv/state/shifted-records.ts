@@ -1,6 +1,6 @@
 /**
  * Converts the expiries in a slot migration's records from the source shard's time to the target's, so that each key
- * keeps its remaining time (docs/design/time.md).
+ * keeps its remaining time (docs/design/time.md#a-shards-time).
  */
 import { ByteReader, ByteWriter, shiftExpiry } from '../../../foundation/base/index.js';
 import { Edit, endRecord, forEachRecord, RECORD_LENGTH_BYTES, RecordKind } from '../../protocol/index.js';
