@@ -403,7 +403,7 @@ export function decodeProfile(r: ByteReader): StartProfile {
 // ---- users and functions ----------------------------------------------------------------------------------------
 //
 // The tables of users and of function libraries, which the meta group stores as opaque bytes
-// (docs/design/security.md#users and 0146-functions.md).
+// (docs/design/security.md#users and docs/design/data.md#functions).
 //
 //   in the state:  u64 version | u32 length | table
 //   storeUsers:    u8 18 | u64 version of the table that was changed, 0 for none | u32 length | new table

@@ -544,7 +544,7 @@ export const CAPACITY_LIMITS: readonly CapacityLimit[] = [
   },
   {
     name: 'stored_result_bytes',
-    what: "What a command such as `SUNIONSTORE` or a script adds to a shard. It may use the shard's free memory and 1/16 of its budget",
+    what: "What a command such as `SUNIONSTORE` or a script adds to a shard. Beyond the shard's free memory, a command may use 1/16 of its budget, and a script 1 MiB",
     value: { setting: 'memory.max' },
     effect:
       'The command fails with `OOM`. The budget then grows if the nodes have spare memory, and the retry of a command other than a script evicts keys',
