@@ -1,5 +1,5 @@
 /** Finds the boundaries of RESP frames (replies and push messages), and reads and writes the few that the proxy needs. */
-import { copyBytes, decodeLatin1, type ByteWriter } from '../foundation/base/index.js';
+import { decodeLatin1, type ByteWriter } from '../foundation/base/index.js';
 import { writeArray, writeBulkBytes } from '../shard/protocol/index.js';
 import { COPIED_WRITE_BYTES, type ByteStream } from '../foundation/ports/index.js';
 
@@ -137,8 +137,7 @@ export function shrink(w: ByteWriter): void {
 export function flushTo(stream: ByteStream, w: ByteWriter): boolean {
   const bytes = w.view();
   w.reset();
-  if (bytes.length < COPIED_WRITE_BYTES) return stream.write(bytes);
-  if (bytes.length <= REUSED_BYTES_MAX) return stream.write(copyBytes(bytes));
-  trim(w);
+  // The stream keeps the bytes of a long write, so the writer needs a new buffer.
+  if (bytes.length >= COPIED_WRITE_BYTES) trim(w);
   return stream.write(bytes);
 }

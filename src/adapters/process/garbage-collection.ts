@@ -1,6 +1,7 @@
 /** Tunes V8's garbage collector, so that a node stays within its memory limit and returns memory when it is idle. */
 import v8 from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { BUFFERS } from '../../foundation/base/index.js';
 import { repeatInBackground, sampleWhileBusy } from '../system.js';
 import { keepThreadHeapsSmall, trimNativeHeap } from './native-heap.js';
 
@@ -104,6 +105,7 @@ export function collectGarbageNow(): void {
     v8.setFlagsFromString('--expose-gc');
     collect = runInNewContext('gc') as Collect;
   }
+  BUFFERS.clear();
   collect();
   // Another thread frees the dead buffers. The next collection waits for it.
   collect({ type: 'minor' });
@@ -164,6 +166,8 @@ const GROWTH_BYTES_MIN = 16 * 1024 * 1024;
  */
 const REGROWTH_BYTES_MIN = 64 * 1024 * 1024;
 const ALLOCATING_BYTES_MIN = 128 * 1024;
+/** A smaller pool of buffers isn't worth a collection. */
+const IDLE_POOL_BYTES_MIN = 1024 * 1024;
 
 /** Decides when a collection is due: once per idle period, if memory has grown since the last one. */
 export class IdleTime {
@@ -211,7 +215,10 @@ export function collectWhenIdle(shrinksHeap: boolean): void {
     // A decrease means that a young collection has run.
     const wouldRegrow = shrinksHeap && Math.abs(heap.used_heap_size - lastUsedBytes) >= ALLOCATING_BYTES_MIN;
     lastUsedBytes = heap.used_heap_size;
-    if (idleTime.isDue(performance.eventLoopUtilization(now, last).utilization, bytes, wouldRegrow)) {
+    const isDue = idleTime.isDue(performance.eventLoopUtilization(now, last).utilization, bytes, wouldRegrow);
+    // The pool's buffers become garbage, which only a collection frees.
+    if (isDue || (idleTime.hasSettled && BUFFERS.keptBytes >= IDLE_POOL_BYTES_MIN)) {
+      BUFFERS.clear();
       // A marking that starts under this flag also shrinks the heap. It is incremental, like any other.
       if (shrinksHeap) v8.setFlagsFromString('--optimize-for-size');
       triggerMarking();

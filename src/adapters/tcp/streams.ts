@@ -2,7 +2,7 @@
  * Byte streams over `node:net` for RESP connections, both incoming and outgoing. This file also has the fast socket I/O
  * that these streams and the peer links use.
  */
-import { noteAllocation, Slab } from '../../foundation/base/index.js';
+import { BUFFERS, noteAllocation, Slab } from '../../foundation/base/index.js';
 import fs from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import {
@@ -117,7 +117,15 @@ class TcpStream implements ByteStream {
     noteAllocation(bytes.length);
     if (bytes.length >= COPIED_WRITE_BYTES) return this.socket.write(bytes);
     const written = this.direct.write(bytes, bytes.length);
-    return written === bytes.length || this.socket.write(Buffer.from(bytes.subarray(written)));
+    return written === bytes.length || this.writeCopy(bytes.subarray(written));
+  }
+
+  /** Node.js calls back once it no longer reads the copy, also if the socket fails or is destroyed first. */
+  private writeCopy(bytes: Uint8Array): boolean {
+    if (!BUFFERS.hasSize(bytes.length)) return this.socket.write(Buffer.from(bytes));
+    const copy = BUFFERS.take(bytes.length).subarray(0, bytes.length);
+    copy.set(bytes);
+    return this.socket.write(copy, () => BUFFERS.give(copy));
   }
 
   bufferedBytes(): number {

@@ -5,6 +5,7 @@
  * throws `ShortBytesError` instead, which decoders report as malformed input.
  */
 import { allocateBytes } from './allocations.js';
+import type { BufferPool } from './buffer-pool.js';
 import { decodeUtf8, encodeUtf8Into } from './utf8.js';
 
 export class ShortBytesError extends Error {
@@ -96,8 +97,12 @@ export class ByteWriter {
   /** Bytes written so far; also the position of the next write. */
   length = 0;
 
-  constructor(capacity = 256) {
-    this.buffer = allocateBytes(capacity);
+  /** With a `pool`, the writer owns `buffer`, and a view of it is valid only until the writer grows. */
+  constructor(
+    capacity = 256,
+    private readonly pool: BufferPool | null = null,
+  ) {
+    this.buffer = pool === null ? allocateBytes(capacity) : pool.take(capacity);
   }
 
   reset(): void {
@@ -113,10 +118,14 @@ export class ByteWriter {
     const needed = this.length + count;
     let capacity = Math.max(1, this.buffer.length * 2);
     // Don't keep doubling for one large field. New memory is zero-filled, so that could take twice as long.
-    if (capacity < needed && count >= LARGE_FIELD_BYTES) capacity = needed + LARGE_FIELD_BYTES;
+    // A pool rounds sizes up itself.
+    if (capacity < needed && count >= LARGE_FIELD_BYTES)
+      capacity = this.pool?.hasSize(needed) === true ? needed : needed + LARGE_FIELD_BYTES;
     while (capacity < needed) capacity *= 2;
-    const grown = allocateBytes(capacity);
+    const { pool } = this;
+    const grown = pool === null ? allocateBytes(capacity) : pool.take(capacity);
     grown.set(this.buffer.subarray(0, this.length));
+    pool?.give(this.buffer);
     this.buffer = grown;
   }
 

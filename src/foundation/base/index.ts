@@ -7,6 +7,7 @@ export * from './lease-values.js';
 export * from './tag-markers.js';
 export * from './backoff.js';
 export * from './bounded-queue.js';
+export * from './buffer-pool.js';
 export * from './bytes.js';
 export { decodeExactUtf8, decodeUtf8, encodeUtf8, LONE_SURROGATE } from './utf8.js';
 export * from './recent-texts.js';

@@ -2,7 +2,7 @@
 import type { WriteListener } from './cache-calls.js';
 
 /** A stream copies writes smaller than this, so the caller can reuse their memory. */
-export const COPIED_WRITE_BYTES = 8 * 1024;
+export const COPIED_WRITE_BYTES = 512 * 1024;
 
 export interface ByteStream {
   /** Unique among this process's streams. */

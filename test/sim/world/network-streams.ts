@@ -4,6 +4,7 @@
  * stream closes on `end` (once all written data has arrived), `destroy`, a random reset, or the death of either
  * process. While a side is partitioned, everything in flight waits, including a close, because TCP would retransmit it.
  */
+import '../../support/checked-buffers.js';
 import type { Prng } from '../../../src/foundation/base/index.js';
 import {
   COPIED_WRITE_BYTES,

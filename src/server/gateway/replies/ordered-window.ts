@@ -377,7 +377,9 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
   /** Returns the writer for a reply, or for its next slice. */
   begin(sequence: number): ByteWriter {
     const { pending } = this;
-    const w = pending.isFirst(sequence) ? this.output.writer : pending.beginEarlyReply(sequence);
+    const isFirst = pending.isFirst(sequence);
+    if (isFirst) this.output.moveToBacklog();
+    const w = isFirst ? this.output.writer : pending.beginEarlyReply(sequence);
     this.replyStart = w.length;
     return w;
   }
@@ -512,6 +514,8 @@ export class OrderedWindow<Long extends SliceEncoder> extends ReplyWindow<Long> 
 
   override close(): void {
     super.close();
+    this.output.clear();
+    this.pending.releaseEarly();
     this.deps.memory.expectedBytes -= this.expectedBytes;
     this.expectedBytes = 0;
   }

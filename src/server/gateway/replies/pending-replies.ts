@@ -8,7 +8,14 @@
  * Sequences wrap around at 2^29. That keeps them within V8's small integers. A sequence is also the token that matches
  * a result to its command.
  */
-import { assert, ByteWriter, type MonoMs, type Slot } from '../../../foundation/base/index.js';
+import {
+  assert,
+  BUFFERS,
+  ByteWriter,
+  EMPTY_BYTES,
+  type MonoMs,
+  type Slot,
+} from '../../../foundation/base/index.js';
 import { Request } from '../request.js';
 import { ReplyState, transition } from './reply-state.js';
 
@@ -66,7 +73,7 @@ const SLOT_WORDS = 16;
 
 export class PendingReplies {
   /** The encoded early replies. Write to it only between `beginEarlyReply` and `endEarlyReply`. */
-  early = new ByteWriter(EARLY_BYTES_INITIAL);
+  early = new ByteWriter(EARLY_BYTES_INITIAL, BUFFERS);
   /** How many bytes of `early` belong to unsent replies. */
   earlyBytes = 0;
   /** The total size of the commands whose replies are unsent. */
@@ -421,7 +428,7 @@ export class PendingReplies {
   private trimEarly(): void {
     const { early } = this;
     if (this.earlyBytes === 0) {
-      if (early.buffer.length > IDLE_BUFFER_BYTES_MAX) this.early = new ByteWriter(EARLY_BYTES_INITIAL);
+      if (BUFFERS.hasSize(early.buffer.length)) this.releaseEarly();
       else early.reset();
     } else if (early.length > COMPACT_BYTES_MIN && this.earlyBytes < early.length / 2) {
       this.compact();
@@ -430,7 +437,7 @@ export class PendingReplies {
 
   /** Compacts the unsent early replies. This never copies more bytes than have been sent since the last compaction. */
   private compact(): void {
-    const fresh = new ByteWriter(this.earlyBytes * 2);
+    const fresh = new ByteWriter(this.earlyBytes * 2, BUFFERS);
     for (let s = this.head; s !== this.tail; s = (s + 1) & SEQUENCE_MASK) {
       const slot = this.slotOf(s);
       if (this.words[slot + Field.state] !== ReplyState.early) continue;
@@ -439,7 +446,17 @@ export class PendingReplies {
       fresh.bytes(this.early.buffer, start, this.words[slot + Field.earlyEnd] as number);
       this.words[slot + Field.earlyEnd] = fresh.length;
     }
-    this.early = fresh;
+    this.releaseEarly(fresh);
+  }
+
+  /** Gives the buffer of the early replies back to the pool. None of them may be sent afterward. */
+  releaseEarly(next = new ByteWriter(EARLY_BYTES_INITIAL, BUFFERS)): void {
+    const { early } = this;
+    BUFFERS.give(early.buffer);
+    // A reply that is being written when its connection closes may still add to this writer.
+    early.buffer = EMPTY_BYTES;
+    early.reset();
+    this.early = next;
   }
 
   private resize(capacity: number): void {

@@ -561,6 +561,7 @@ export class Connection
     this.deps.metrics.writes++;
     this.context.login.chargeReply(bytes.length, count === 0 && output.length === 0);
     this.flow.write(bytes);
+    output.onWritten();
     if (pops === null) return true;
     if (this.stream.isLost === true) this.destroy();
     else pops.onSent(output.takenBytes);

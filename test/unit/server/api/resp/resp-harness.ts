@@ -1,4 +1,5 @@
 /** A RESP server for tests: its streams record what is written, and the test moves the clock and runs each turn. */
+import '../../../../support/checked-buffers.js';
 import {
   InputBudget,
   KNOWN_VERSIONS,

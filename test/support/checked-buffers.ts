@@ -1,0 +1,4 @@
+/** Importing this makes the process overwrite every buffer that goes back to the pool, so that a later use shows. */
+import { BUFFERS } from '../../src/foundation/base/index.js';
+
+BUFFERS.check();
