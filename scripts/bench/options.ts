@@ -59,7 +59,7 @@ export const DEFAULT_OPTIONS: Options = {
   jsonFile: '',
   program: '',
 };
-const QUICK = { rounds: 2, seconds: 0.7, warmSeconds: 0 };
+export const QUICK = { rounds: 2, seconds: 0.7, warmSeconds: 0 };
 
 const COUNTS = {
   '--rounds': { name: 'rounds', min: 1, max: 100 },

@@ -26,6 +26,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/ycsb.js'),
   },
   {
+    name: 'sizes',
+    summary: 'values of 2 KB to 2 MB through each interface: rates and CPU time, compared with Redis',
+    load: () => import('./suites/sizes.js'),
+  },
+  {
     name: 'hit-ratio',
     summary: 'hit ratios of full caches, compared with Redis, memcached, exact LRU, S3-FIFO and the optimum',
     load: () => import('./suites/hit-ratio.js'),

@@ -122,11 +122,11 @@ async function measureRows(
 }
 
 /** Adds the row's sample to the results, or the reason why it has none. */
-export async function measureRow(
+export async function measureRow<AnyRow extends Pick<Row, 'id'>>(
   round: Round,
-  row: Row,
+  row: AnyRow,
   system: RunningSystem,
-  measure: Measure,
+  measure: (row: AnyRow) => Promise<Sample>,
 ): Promise<void> {
   if (!round.hasTime())
     return round.results.reject(row.id, `round ${round.number + 1} skipped: the time limit was reached`);

@@ -1,21 +1,28 @@
 /**
- * Runs YCSB workloads, one after another, in their own process. All callers share one client, and each has one operation
- * in flight. A missing key aborts the run, because misses are cheaper than hits and would inflate the result.
+ * Runs workloads, one after another, in their own process. All callers share one client, and each has one operation in
+ * flight. A missing key or a value of the wrong length aborts the run, because such reads would inflate the result.
  */
+import { sizedDataSet, uniformDataSet } from './data-sets.js';
 import { Meter, readConfig, type LoadResult, type Timing } from './meter.js';
-import { keyName } from './random.js';
-import { connectEtcd, connectIoredis, connectMemcached, connectSdk } from './shared-clients.js';
+import { connectEtcd, connectHttp, connectIoredis, connectMemcached, connectSdk } from './shared-clients.js';
+import type { SizeName } from './value-sizes.js';
 import { OperationSource, type ApplicationWorkload } from './ycsb.js';
 
+type Workload = ApplicationWorkload | 'reads' | 'writes';
+
 export interface ApplicationLoadConfig extends Timing {
-  readonly client: 'sdk' | 'ioredis' | 'memcached' | 'etcd';
+  readonly client: 'sdk' | 'ioredis' | 'ioredis-unbatched' | 'http' | 'memcached' | 'etcd';
   readonly sdkFile: string;
   /** Only the SDK uses more than the first. */
   readonly endpoints: readonly string[];
-  readonly workloads: readonly ApplicationWorkload[];
+  readonly workloads: readonly Workload[];
   readonly callers: number;
   readonly keys: number;
   readonly valueBytes: number;
+  /** Use this set of keys and values, instead of `keys` and `valueBytes`. */
+  readonly size?: SizeName;
+  /** Write every key once before the first workload. */
+  readonly fillsFirst?: boolean;
 }
 
 /** The generator prints one for each workload. */
@@ -29,19 +36,32 @@ const [address = ''] = config.endpoints;
 const client = await {
   sdk: () => connectSdk(config.sdkFile, config.endpoints),
   ioredis: () => connectIoredis(address),
+  'ioredis-unbatched': () => connectIoredis(address, false),
+  http: () => connectHttp(address),
   memcached: () => connectMemcached(address),
   etcd: () => connectEtcd(address),
 }[config.client]();
-const value = Buffer.alloc(config.valueBytes, 120);
+const data =
+  config.size === undefined ? uniformDataSet(config.keys, config.valueBytes) : sizedDataSet(config.size);
 
+if (config.fillsFirst === true) await fill();
 const results: ApplicationResult[] = [];
 for (const workload of config.workloads)
   results.push(await measure(workload, config.warmSeconds * (results.length === 0 ? 1 : LATER_WARM_SHARE)));
 process.stdout.write(`${JSON.stringify(results)}\n`);
 await client.close();
 
-async function measure(workload: ApplicationWorkload, warmSeconds: number): Promise<ApplicationResult> {
-  const source = new OperationSource(workload, config.keys);
+async function fill(): Promise<void> {
+  let next = 0;
+  const keepWriting = async (): Promise<void> => {
+    for (let key = next++; key < data.keys; key = next++)
+      await client.set(data.nameOf(key), data.valueFor(key));
+  };
+  await Promise.all(Array.from({ length: config.callers }, keepWriting));
+}
+
+async function measure(workload: Workload, warmSeconds: number): Promise<ApplicationResult> {
+  const source = new OperationSource(workload, data.keys);
   const timing = { ...config, warmSeconds };
   const [all, reads, writes] = [new Meter(timing), new Meter(timing), new Meter(timing)];
   const keepBusy = async (): Promise<void> => {
@@ -52,16 +72,18 @@ async function measure(workload: ApplicationWorkload, warmSeconds: number): Prom
       let error: string | null = null;
       let reply: unknown;
       try {
-        reply = await (isRead ? client.get(keyName(key)) : client.set(keyName(key), value));
+        reply = await (isRead
+          ? client.get(data.nameOf(key))
+          : client.set(data.nameOf(key), data.valueFor(key)));
       } catch (thrown) {
         error = thrown instanceof Error ? thrown.message : String(thrown);
       }
       const latencyMs = performance.now() - startedMs;
+      const problem = isRead && error === null ? data.problemIn(key, reply) : null;
+      if (problem !== null) throw new Error(problem);
       all.onReply(latencyMs, error, isRead);
       (isRead ? reads : writes).onReply(latencyMs, error, isRead);
       if (error !== null) await new Promise((resolve) => setTimeout(resolve, 1));
-      else if (isRead && (reply === null || reply === undefined))
-        throw new Error(`${keyName(key)} is missing`);
     }
   };
   await Promise.all([

@@ -1,4 +1,6 @@
 /** One client of each system, as a Node.js application would use it: all callers share it, and none waits for another. */
+import http from 'node:http';
+
 import type { MethodDefinition } from '@grpc/proto-loader';
 
 import type { CacheClient as SdkClient } from '../../../src/roots/sdk.js';
@@ -26,13 +28,38 @@ export async function connectSdk(file: string, endpoints: readonly string[]): Pr
   };
 }
 
-export async function connectIoredis(address: string): Promise<SharedClient> {
+export async function connectIoredis(address: string, enableAutoPipelining = true): Promise<SharedClient> {
   const { Redis } = await import('ioredis');
-  const redis = new Redis(`redis://${address}`, { enableAutoPipelining: true });
+  const redis = new Redis(`redis://${address}`, { enableAutoPipelining });
   return {
     get: (key) => redis.getBuffer(key),
     set: (key, bytes) => redis.set(key, bytes),
     close: () => redis.quit(),
+  };
+}
+
+/** Quorate's HTTP API, with a kept-alive connection for each request in flight. */
+export function connectHttp(address: string): SharedClient {
+  const agent = new http.Agent({ keepAlive: true });
+  const send = (method: 'GET' | 'PUT', key: string, value?: Buffer): Promise<Buffer | null> =>
+    new Promise((resolve, reject) => {
+      const url = `http://${address}/v1/keys/${encodeURIComponent(key)}`;
+      const request = http.request(url, { method, agent }, (response) => {
+        const chunks: Buffer[] = [];
+        response.on('data', (chunk: Buffer) => chunks.push(chunk)).on('error', reject);
+        response.on('end', () => {
+          const body = Buffer.concat(chunks);
+          if (response.statusCode === 200) resolve(body);
+          else if (response.statusCode === 404 && method === 'GET') resolve(null);
+          else reject(new Error(`status ${response.statusCode}: ${body.toString('utf8', 0, 200)}`));
+        });
+      });
+      request.on('error', reject).end(value);
+    });
+  return {
+    get: (key) => send('GET', key),
+    set: (key, bytes) => send('PUT', key, bytes),
+    close: () => agent.destroy(),
   };
 }
 

@@ -264,14 +264,10 @@ export async function driveSdk(
   return drivenFrom(await runGenerator(context, 'sdk-load.ts', config), [], 0);
 }
 
-/** Runs YCSB workloads through one shared client. Returns a result for each. */
-export async function driveApplication(
-  context: BenchContext,
-  load: Pick<
-    ApplicationLoadConfig,
-    'client' | 'endpoints' | 'pids' | 'workloads' | 'callers' | 'warmSeconds'
-  >,
-): Promise<Driven[]> {
+export type ApplicationLoad = Omit<ApplicationLoadConfig, 'keys' | 'valueBytes' | 'seconds' | 'sdkFile'>;
+
+/** Runs workloads through one shared client. Returns a result for each. */
+export async function driveApplication(context: BenchContext, load: ApplicationLoad): Promise<Driven[]> {
   const config: ApplicationLoadConfig = {
     ...load,
     ...keysOf(context),

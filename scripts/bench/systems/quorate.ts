@@ -105,7 +105,7 @@ export async function startProxy(
   context: BenchContext,
   directory: string,
   flags: readonly string[],
-): Promise<{ readonly address: string; close(): Promise<void> }> {
+): Promise<{ readonly address: string; readonly pid: number; close(): Promise<void> }> {
   const [port = 0] = await freePorts(1);
   const address = `127.0.0.1:${port}`;
   const command = [process.execPath, context.program, 'proxy', '--listen', address, ...flags];
@@ -116,7 +116,7 @@ export async function startProxy(
     directory,
   );
   await until(() => isListening(port), 'the proxy listens', START_MS_MAX);
-  return { address, close: () => proxy.stop() };
+  return { address, pid: proxy.pid, close: () => proxy.stop() };
 }
 
 /**
