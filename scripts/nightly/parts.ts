@@ -129,7 +129,7 @@ const TURNS: readonly Parts[] = [
   {
     'long-sim': [longTests('sim')],
     'bench-guard': [
-      'npm run bench -- guard --base $GUARD_BASE --only spread,evicting,writes,reads,sdk.ycsb-b.64x1',
+      'npm run bench -- guard --base $GUARD_BASE --only spread,evicting,writes,reads,sdk.ycsb-b.64x1,sizes',
     ],
     'bench-fill': ['npm run bench -- fill --only counts'],
     'bench-split': ['npm run bench -- split'],
