@@ -4,7 +4,9 @@
  *
  * So once a large stream has broken, its address is *limited* to what that stream had carried. Streams are then replaced after
  * half of that, and only requests of up to the other half share them. A larger request is *on trial*: it is sent alone on a
- * stream of its own. So is one that is larger than all that an endpoint has carried.
+ * stream of its own. So is one that is larger than all that an endpoint has carried. An address that a node advertises is
+ * trusted until the request has been lost once, so that a direct connection pays nothing. That request is then already in its
+ * shard's order, so the shard's later writes wait until it has ended.
  */
 import { QuorateError, type MonoMs } from '../../foundation/base/index.js';
 import { BATCH_BYTES_MAX, type NodeLink } from './node-link.js';

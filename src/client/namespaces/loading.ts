@@ -493,7 +493,10 @@ export class Loading {
     }
   }
 
-  /** Makes the markers outlive what is about to be stored. It keeps the generations from before the load. */
+  /**
+   * Makes the markers outlive what is about to be stored. It keeps the generations from before the load. If the process then
+   * crashes, or its write is rejected, the markers keep their longer TTL without a value.
+   */
   private async extendMarkers(
     markers: TakenMarkers,
     lifetimeMs: number,

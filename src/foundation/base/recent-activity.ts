@@ -7,7 +7,7 @@ export const SLOW_LOG_WRITE_MS = 100;
 export const INTERRUPTIONS_WINDOW_MS = 30_000;
 /** A frame that is delayed by this much more than the previous one counts as an interruption of its link. */
 export const LATE_FRAME_MS = 150;
-/** A period of failing commands ends after this long without an error. */
+/** A period of failing commands ends after this long without an error, so that two failovers don't add up. */
 export const FAILURE_GAP_MS_MAX = 10_000;
 
 /** A command that has waited this long or until its deadline, while none of its client's earlier commands finished, is hanging. */

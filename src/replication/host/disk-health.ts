@@ -20,7 +20,8 @@ export interface DiskStallDeps {
 
 /**
  * Detects a stalled log write and moves leadership off this node. A leader with a stalled disk still sends heartbeats,
- * so its followers would keep following it even though its shards can't acknowledge writes.
+ * so its followers would keep following it even though its shards can't acknowledge writes. The limit is far above a
+ * normal fsync, because waiting out a short stall is cheaper than a leader change.
  *
  * Once a write has made no progress for `limitTicks`:
  * - Each leader transfers leadership to a replica that has the whole log. If that fails and the other replicas form a

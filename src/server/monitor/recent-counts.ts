@@ -10,6 +10,7 @@ import type { NodeService } from '../../cluster/membership/index.js';
 
 const STEP_MS = 5000;
 const MINUTE_MS = 60_000;
+/** Corruption and lost audit lines are reported for as long as their alerts fire (deploy/prometheus/alerts.yml). */
 const HOUR_MS = 3_600_000;
 /** Clients that are rejected try again sooner than this. */
 const RECONNECT_MS = 5000;

@@ -16,7 +16,8 @@ const ROUND_MS_MAX = 25;
 
 /**
  * Polls the services in order until `isStopped`. The first round has finished when this returns. While the node `isIdle`,
- * a round doesn't pause, because waking up costs more than a slice.
+ * a round doesn't pause, because waking up costs more than a slice. Otherwise it may, so a service must not assume that the
+ * previous one was polled in the same event loop iteration.
  */
 export function pollServices(
   services: readonly NodeService[],

@@ -1,7 +1,8 @@
 /**
  * Divides an encoded request among the shards of its keys. A request is divided when it is submitted, and again
  * whenever a slot migration separates its keys. Each shard gets one piece, and the pieces' results are joined into the
- * result that a single shard would have returned.
+ * result that a single shard would have returned. Joining can pause, but even a large transaction is divided in one turn of
+ * the event loop.
  */
 import {
   areSameSlots,

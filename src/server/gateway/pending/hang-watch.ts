@@ -1,6 +1,7 @@
 /**
  * Notices commands that hang (docs/design/cluster.md#health). They may never fail: a long request extends their
- * deadlines, and many clients give up before the node does.
+ * deadlines, and many clients give up before the node does. Only pending commands are seen, and not those that the node
+ * hasn't read from their connection yet.
  *
  * Commands have no arrival time, which would cost a clock reading each. They are numbered in arrival order, so it is
  * enough to remember the latest number at each check.

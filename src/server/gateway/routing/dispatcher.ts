@@ -407,6 +407,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     request.own();
     const { bytes, start, end } = request;
     let { shard } = request;
+    // A request without a view gets no routing epoch and isn't rerouted.
+    // That includes those that name their shard, such as the SDK's operations and the node's own writes.
     let view: ShardView | null = null;
     if (request.target === 'slot') {
       const map = this.deps.map();

@@ -6,7 +6,8 @@
  * shard then also rejects the commands in flight behind it, which carry the same epoch.
  *
  * Invariant: an epoch is used only after the shard has reported it, and only if that report agrees with this node's map
- * about which keys the shard owns.
+ * about which keys the shard owns. So all of a shard's commands wait for that report at a seal and at a commit, even those
+ * whose keys don't move. So does a node's first command for a shard that has ever been part of a slot migration.
  */
 import {
   areSameOwnedKeys,

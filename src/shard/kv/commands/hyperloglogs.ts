@@ -4,6 +4,9 @@
  *
  * PFCOUNT uses a count that Redis has cached in the value, but stores none, because counting takes much less than a write to
  * the log. Storing the count in each PFADD would slow down writes, and the bytes would still differ from Redis'.
+ *
+ * A PFADD that changes a register stores the whole value, which has about 12 KiB at most. That is affordable, because most
+ * calls on a large count change nothing.
  */
 import { KeyUse } from '../acl/index.js';
 import {

@@ -10,7 +10,10 @@
 import { SLOT_COUNT, type ScanRange } from '../../../foundation/base/index.js';
 
 const HASH_STEPS = 2 ** 19;
-/** A cursor's hash is a multiple of this. */
+/**
+ * A cursor's hash is a multiple of this, and a page can end only there. A page may therefore exceed COUNT by about one key for
+ * every 500,000 keys in the shard.
+ */
 export const CURSOR_HASH_STEP = 2 ** 32 / HASH_STEPS;
 export const CURSOR_CHANGE_COUNTS = 2 ** 5;
 

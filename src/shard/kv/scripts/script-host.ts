@@ -458,6 +458,7 @@ function infoSections(isClusterMode: boolean): readonly (readonly [name: string,
 
 const ALL_SECTIONS = ['all', 'everything', 'default'];
 const SECTION_WORDS = [...ALL_SECTIONS, ...infoSections(false).map(([name]) => name)];
+/** This is an error, because an empty reply would look like an answer. */
 const OTHER_SECTION =
   'ERR in a script, INFO has only the sections server, replication and cluster, because the others differ between nodes. ' +
   'Send INFO outside the script';

@@ -1,6 +1,7 @@
 /**
  * Collects the facts that a script needs, and appends them to its request
- * (docs/design/data.md#facts-for-scripts). The arguments are those of EVAL.
+ * (docs/design/data.md#facts-for-scripts). The arguments are those of EVAL. In a transaction, the facts are collected when
+ * the script is queued, so they may be outdated by the time of EXEC.
  */
 import { ByteReader, ByteWriter, copyBytes, EMPTY_BYTES } from '../../../../foundation/base/index.js';
 import { internalClient, Request } from '../../../gateway/port.js';
