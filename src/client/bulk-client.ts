@@ -458,7 +458,10 @@ export class BulkClient {
     return null;
   }
 
-  /** Reads all pieces of the version that `first` belongs to. Returns null if the leader no longer has that version. */
+  /**
+   * Reads all pieces of the version that `first` belongs to, so a follower or an export holds the whole collection in
+   * memory. Returns null if the leader no longer has that version.
+   */
   private async readCollection(database: number, key: Uint8Array, first: Range): Promise<KeyState[] | null> {
     const pieces: Uint8Array[] = [];
     let [range, elementIndex, parts] = [first, 0, [] as Uint8Array[]];

@@ -119,6 +119,7 @@ export function importKeys(
       const copy = async (signal: AbortSignal): Promise<void> => {
         const target = await claim.renew(counts);
         void reportProgress(signal);
+        // With the history stored, a second run can't delete a partial copy because the source has lost its data.
         await input.copyTo(target, signal, () => claim.storeHistory(input.source?.history ?? null));
         await claim.checkWritten(counts);
       };

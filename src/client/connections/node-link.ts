@@ -57,7 +57,7 @@ export class NodeLink {
   /** When the current attempt to open the stream started. */
   openingSince: MonoMs = 0;
   readonly windows = new SendWindows();
-  /** The in-flight operation whose round-trip time is being measured. */
+  /** The in-flight operation whose round trip is being timed. Timing all of them would read the clock for each. */
   private timed: ClientOperation | null = null;
   private timedSince: MonoMs = 0;
   /**

@@ -5,6 +5,8 @@
  *
  * No lookup is needed while a client only reads or only writes, and its operations are answered in order. So new operations
  * are kept in a plain list, and their keys are hashed only when a lookup needs them.
+ *
+ * Writes are superseded by whole keys. With 100,000 operations in flight, hashes alone would collide too often.
  */
 import { equalBytes } from '../../foundation/base/index.js';
 

@@ -5,6 +5,9 @@
  * lists the command, the client guesses that the first argument is that key. If it isn't, the server runs nothing and
  * returns the key's position, and the client sends the call again. Blocking commands take another path (blocking/).
  *
+ * A newer server's command is thus ordered only by its first key. If that isn't its first argument, its first call
+ * takes two round trips, and later calls may overtake it.
+ *
  * If a popped element can't be decoded, it isn't pushed back. That would be a second write, which can fail, and the
  * next pop would fail on the same element.
  */

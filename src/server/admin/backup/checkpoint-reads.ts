@@ -50,7 +50,10 @@ export class CheckpointReads {
     this.lastId = (deps.bootNumber % 2 ** 20) * 2 ** 32;
   }
 
-  /** Returns the handle of a new checkpoint. */
+  /**
+   * Returns the handle of a new checkpoint, which has every write that was acknowledged before this call. Nothing is
+   * written if the replica's latest checkpoint is up to date.
+   */
   begin(replica: Replica): number {
     const { clock, timers, checkpointStore, hasRoomFor } = this.deps;
     const [oldest = 0] = this.files.keys();

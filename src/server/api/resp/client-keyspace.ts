@@ -11,7 +11,7 @@ import type { CommandGateway, ShardRange } from '../../gateway/port.js';
 import { FIRST_MOMENT, type LeaderHistory, type Moment } from './leader-history.js';
 import { followedShards } from './listener-routing.js';
 
-/** After CLUSTERDOWN, most cluster clients load the topology again and retry. */
+/** After CLUSTERDOWN, most cluster clients reload the topology and retry. After Redis' READONLY, ioredis doesn't. */
 const LEADS_NOTHING =
   'CLUSTERDOWN this node leads no shard; nothing was applied. Reload the cluster topology, and ask the masters';
 const HAS_NEW_LEADER =
