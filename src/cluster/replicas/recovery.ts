@@ -320,7 +320,10 @@ export function createFirstReplicas(nodeId: NodeId, state: MetaState, store: Log
   return [...created, ...createSuspects(missing, store)];
 }
 
-/** Creates the missing replicas of a node that was a member before this start. The caller flushes the store. */
+/**
+ * Creates the missing replicas of a node that was a member before this start. An idle group sends no messages, so its
+ * loss could otherwise go unnoticed. The caller flushes the store.
+ */
 export function createLostReplicas(nodeId: NodeId, state: MetaState, store: LogStore): RecoveredGroup[] {
   return createSuspects(missingReplicas(nodeId, state, store), store);
 }

@@ -45,7 +45,10 @@ export class LocalLoading {
     if (load !== undefined) Object.assign(load, { readBytes, fileBytes });
   }
 
-  /** The checkpoint has been read. The replica now applies the entries that its log knows to be committed. */
+  /**
+   * The checkpoint has been read. The replica now applies the entries that its log knows to be committed. Later entries
+   * don't count, so that a follower that never catches up still writes checkpoints, and its log stays bounded.
+   */
   onStarted(replica: Replaying): void {
     const load = this.groups.get(replica.group);
     if (load === undefined) return;

@@ -5,6 +5,9 @@
  * them. It writes a checkpoint only for a follower or a request, and deletes it afterward. It keeps older entries only
  * for a follower or a backup, and only while they fit into `roomBytes`. If a snapshot transfer has to restart because
  * they don't, the leader halves the rate of writes for the next one, which would otherwise end in the same way.
+ *
+ * If its state machine throws after entries were dropped, the replica can't reload its state. It becomes suspect, and
+ * its group replaces it. If that happens to all of a shard's replicas, the shard is lost until the nodes restart.
  */
 import type { LogIndex, MonoMs } from '../../../foundation/base/index.js';
 import type { CheckpointPace, CheckpointPointer } from '../../storage/index.js';

@@ -345,6 +345,9 @@ export class Generations {
   /**
    * Like `read`, for a group's consecutive runs, which are read concurrently. Only the first run's error is reported. If
    * a later run fails, the result ends there, and the next read reports the error.
+   *
+   * Every drain ends a run, so a group with few writes has many short runs, and each scan takes several turns. With one
+   * scan at a time, a busy node would replay such a log, or send it to a follower, only a few entries at a time.
    */
   readRuns(
     runs: readonly Run[],

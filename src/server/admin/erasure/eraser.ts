@@ -182,6 +182,7 @@ export class Eraser {
       this.deps.dispatcher.releaseReplies();
       this.deps.releaseReplies();
     }
+    // The meta group has no values, so only a change of the encryption key rewrites its files.
     this.track(
       [...this.deps.host.all()].filter(({ group }) => group !== META_GROUP || requests.has(REWRITE_ID)),
     );

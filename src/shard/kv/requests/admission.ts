@@ -210,7 +210,8 @@ const KNOWN_OPS: ReadonlySet<number> = new Set(Object.values(Op));
 /**
  * Returns an error if the request `bytes[start, end)` or a command in it is newer than `clusterVersion`, and null
  * otherwise. An unknown op or command may come from a newer build, so it gets this error regardless of
- * `clusterVersion`.
+ * `clusterVersion`. Such a request must stay out of the log, because replicas that run different builds could apply it
+ * differently.
  */
 export function versionErrorOf(
   bytes: Uint8Array,

@@ -43,7 +43,10 @@ export class LargeBuffer implements Holder {
     SHARED_ARENAS.onWritten(this, at, to);
   }
 
-  /** Zeroes the bytes after `length`, and gives up the room after `capacity`. */
+  /**
+   * Zeroes the bytes after `length`, and gives up the room after `capacity`. The zeroing can't be done in steps,
+   * because the next command may write there again.
+   */
   truncate(length: number, capacity: number): void {
     this.bytes.fill(0, this.start + length, this.start + this.used);
     this.used = length;
