@@ -75,8 +75,9 @@ export interface KeyChangesDeps {
  *
  * A shard's changes have consecutive versions that are the same on every replica. A change that arrives from two
  * leaders is therefore reported only once, and a missing change is detected. In that case `onChangesLost` is called,
- * and the leader is asked to go back. If it can't, `onChangesSkipped` is called. The version skips ahead only at a slot migration event, which marks a transfer of keys
- * between shards. That event carries its u64 version in the key field, and isn't passed to listeners.
+ * and the leader is asked to go back. If it can't, `onChangesSkipped` is called. The version skips ahead only at a slot
+ * migration event, which marks a transfer of keys between shards. That event carries its u64 version in the key field,
+ * and isn't passed to listeners.
  */
 export class KeyChanges implements BusListener {
   private readonly listeners: KeyChangeListener[] = [];

@@ -20,6 +20,13 @@
  * A connection's PUBLISH takes another path than its scripts, so it first waits for a sync with their shards' leaders,
  * and a script waits for the reply to an earlier PUBLISH. A slot migration doesn't wait for the source shard's
  * messages, but takes several commits longer than they do.
+ *
+ * Different shards' messages have no order. If two connections pipeline scripts to two shards in opposite orders, the
+ * writes can be applied so that no order of delivery fits both the connections and the shards.
+ *
+ * If each client's node published its scripts' messages instead, receivers would have to sort them, and would wait for
+ * those that never come because a client has disconnected. If only the proposer sent them, they would need no numbers,
+ * but a failover would lose some, and a leadership transfer would reorder them.
  */
 import {
   ByteReader,

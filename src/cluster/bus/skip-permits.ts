@@ -1,7 +1,8 @@
 /**
- * A node needs a *permit* to confirm a message that another node hasn't acknowledged. A majority of the *witnesses*, which
- * are the nodes of the meta group's voters, note the permit, so that the skipped node finds out even if the sender dies
- * (docs/design/reads.md#pubsub).
+ * A node needs a *permit* to confirm a message that another node hasn't acknowledged. A majority of the *witnesses*,
+ * which are the nodes of the meta group's voters, note the permit, so that the skipped node finds out even if the
+ * sender dies (docs/design/reads.md#pubsub). Two nodes whose lists of voters are several changes apart could pick
+ * majorities that don't overlap, and the permit would then go unnoticed.
  *
  *   skipPermit   a request: u32 the skipped node | u64 boot number | u64 the permit's number      (the reply is empty)
  *

@@ -61,7 +61,10 @@ export class LogClock implements WallOffset {
     this.isStarted = this.hasUnconfirmedWrites = this.hasNewWrite = false;
   }
 
-  /** Whether the next leader would be misled if this one wrote no further entry. */
+  /**
+   * Whether the next leader would be misled if this one wrote no further entry. After writes with an estimated time, it
+   * couldn't tell an idle period from an outage, and would add both to the lag.
+   */
   get isUnrecorded(): boolean {
     const { wallOffset } = this.machine;
     if (!this.isStarted) return false;

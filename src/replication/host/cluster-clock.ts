@@ -59,7 +59,8 @@ export class ClusterClock {
   aheadOfWallMs = 0;
   /**
    * Whether this node's clock has just jumped away from the time that `nowMs` last returned, and it can't tell yet if
-   * the other clocks jumped too. If they did, that time is outdated, and must not be used to set an expiry.
+   * the other clocks jumped too. If they did, that time is outdated, and must not be used to set an expiry. If only
+   * this clock jumped, the doubt delays this node's leaders' writes by `CLOCK_AGREEMENT_MS` and a heartbeat.
    */
   isInDoubt = false;
   /** A clock whose `wallMs` is `validityMs`, for code that decides whether something other than a key has expired. */

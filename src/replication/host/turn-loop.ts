@@ -234,7 +234,8 @@ export class TurnLoop {
     const { snapshotTraffic, snapshotTransfers } = this.deps;
     const nowMs = clock.monoMs();
     diskStall.tick();
-    // Only a proposal would wake these leaders, and nothing is proposed during a log write.
+    // These leaders must be awake to give up their leadership. Only a proposal would wake them, and nothing is proposed
+    // during a log write.
     if (diskStall.isStalled) quiescence.wakeLeaders((replica) => replica.hasClientWork);
     this.deps.nearestPeer.tick();
     snapshotTraffic.tick(nowMs);

@@ -198,7 +198,10 @@ export function recordVote(state: RaftState, id: ReplicaId, granted: boolean): v
   else becomeLeader(state);
 }
 
-/** Leader stickiness: whether to ignore vote and pre-vote requests for a higher term because the leader is alive. */
+/**
+ * Leader stickiness: whether to ignore vote and pre-vote requests for a higher term because the leader is alive. For a
+ * voter with a promise, this only keeps the candidate from deposing the leader. `handleVote` enforces the promise.
+ */
 export function isSticky(state: RaftState): boolean {
   if (!state.options.checkQuorum) return false;
   if (state.role === 'leader' || state.leases.isPromised) return true;

@@ -37,7 +37,7 @@ export function leaseIndex(state: RaftState): LogIndex {
   return 0;
 }
 
-/** See `Raft.allowLeases`. */
+/** See `Raft.allowLeases`. A replica without leases still makes promises, and honors its grants until they end. */
 export function allowLeases(state: RaftState, isAllowed: boolean): void {
   const { leases } = state;
   if (isAllowed === leases.isAllowed || leases.promiseMs === 0) return;
@@ -139,6 +139,10 @@ export function limitToHolders(state: RaftState, index: LogIndex): LogIndex {
   return index;
 }
 
+/**
+ * A learner or a slow follower gets no lease so that writes stay fast, and nobody gets one during a transfer so that
+ * the transfer ends. Safety doesn't depend on these three conditions.
+ */
 function mayHold(state: RaftState, follower: Progress): boolean {
   return (
     state.leases.isAllowed &&

@@ -43,7 +43,8 @@ function tickOther(state: RaftState): void {
     return;
   }
   // Don't start another campaign while the replica's vote for itself is still being persisted. The new vote would queue
-  // behind that write, and would delay this replica's votes for other candidates.
+  // behind that write, and would delay this replica's votes for other candidates. A new term would also discard the
+  // votes that it has already received.
   if (state.role === 'candidate' && !state.votes.has(state.id)) return;
   if (state.electionElapsed >= state.electionTimeout && canCampaign(state)) startElection(state, false);
 }

@@ -5,6 +5,10 @@
  * Invariants: a reader that is waiting for more events is notified at most once between two reads. Notifications happen
  * during a turn (one round of work on the node's replicas, see replication/host/turn-loop.ts), but never while an entry
  * is being applied. While a snapshot is being installed, no reader sees the old state.
+ *
+ * Entries that change no item don't notify a reader at the end of the feed, so only a read moves its position past
+ * them. A reader that keeps a position should read now and then, or the position becomes `too_old` when a replica
+ * restarts from a later checkpoint.
  */
 import { EMPTY_BYTES, type ByteWriter, type Counter, type LogIndex } from '../../foundation/base/index.js';
 import type { ChangeFeed, FeedPosition, FeedResult, Kv } from '../../shard/kv/index.js';

@@ -260,6 +260,7 @@ function mix(hash: number, byte: number): number {
   return (Math.imul(hash, 0x01000193) + byte + 1) & 0x3fffffff;
 }
 
+/** The limit on one watch's reads in flight, which bounds the memory that a slow client can take. */
 const READS_MAX = 64;
 /** A read that takes longer than this is retried. */
 const READ_MS_MAX = 1000;

@@ -1,6 +1,7 @@
 /**
- * The keys that a follower's reads have found since it last told its leader (docs/design/reads.md#reads-at-followers). The
- * leader needs them for idle times, and to bring cold items back into memory. They aren't replicated.
+ * The keys that a follower's reads have found since it last told its leader (docs/design/reads.md#reads-at-followers).
+ * The leader needs them for idle times, and to bring cold items back into memory. They aren't replicated, so the reads
+ * in a lost report have neither effect.
  */
 
 /** A report is sent as soon as it has this many hashes. */

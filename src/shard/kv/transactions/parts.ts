@@ -301,7 +301,8 @@ export class PartRunner {
     const { c, state } = this;
     const stamp = readStamp(c.reader);
     if (state.transactions.locks.blocks(stamp)) throw LOCK_CONFLICT;
-    // The part was read at a replica that had applied more.
+    // The part was read at a replica that had applied more. Waiting only saves repeating the read. A stamp from a
+    // replica that had applied less is harmless, because the check then looks further back.
     if (stamp.version > state.lastVersion) c.local?.state.deferAtFollower();
     const hasExpired = stamp.untilMs <= Math.max(c.request.nowMs, state.timestampMs);
     const hasChanged = stamp.isWholeShard

@@ -141,7 +141,8 @@ export class ClusterMessages {
 
   /**
    * Announces that the connection with this ID has subscribed. Returns true if it will get all messages from now on, or
-   * else be closed. Otherwise calls `done` once that is so, or closes the connection.
+   * else be closed. Otherwise calls `done` once that is so, or closes the connection. Its messages are queued in the
+   * meantime, because many clients don't wait for the confirmation.
    */
   announce(id: number, subscriptions: ClientSubscriptions, done: () => void): boolean {
     this.scheduleSweep();

@@ -7,7 +7,9 @@
  * (cluster/bus/key-changes.ts).
  *
  * A follower passes a script on to the leader if it reads an undeclared key for such a client. The key is tracked only
- * after the read, and by then a follower's node may have received its next change and ignored it.
+ * after the read, and by then a follower's node may have received its next change and ignored it. Other tracked reads
+ * are safe at a follower: the key is tracked first, an invalidation waits for the replies to earlier reads, and a later
+ * read's index covers the change.
  */
 import { ByteReader, ByteWriter, type NodeId } from '../../../../foundation/base/index.js';
 import { BusTopic, type MessageBus } from '../../../../cluster/bus/index.js';

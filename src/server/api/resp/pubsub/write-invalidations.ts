@@ -6,6 +6,10 @@
  *   sent --each cached key that it names is invalidated-----------------------> delivered
  *     \--result--> held --the same, or the node has all of the shard's changes--^
  *                    \--that takes too long--> delivered, with an invalidation of all keys
+ *
+ * Two connections have no common order, so with REDIRECT the invalidation only precedes the replies to commands that
+ * are sent on the target after the write's reply. Such a write always waits for all of the shard's changes, and then
+ * for a reply from the target's node if that is another one.
  */
 import { ByteWriter, Consistency, type GroupId } from '../../../../foundation/base/index.js';
 import type { KeyChanges } from '../../../../cluster/bus/index.js';
