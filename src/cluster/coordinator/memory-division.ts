@@ -96,7 +96,10 @@ function lackOf({ needed, used }: Demand): number {
   return needed === 0 ? 0 : Math.max(needed - used, used * PRESSURE_ROOM_RATIO);
 }
 
-/** The room that is worth evicting other shards' keys for. A shard that hasn't had to evict yet may never fill up. */
+/**
+ * The room that is worth evicting other shards' keys for. A shard that hasn't had to evict yet may never fill up. When
+ * a burst of writes ends, the room that was freed for it stays empty until some shard takes in more data.
+ */
 function bidOf({ used, intake, evicted, evictionValue }: Demand): number {
   const displaced = evictionValue === Infinity ? intake : Math.min(intake, evicted);
   return Math.min(roomFor(used, displaced), used * BID_RATIO_MAX);

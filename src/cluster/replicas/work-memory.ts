@@ -116,7 +116,10 @@ export class WorkMemory {
   }
 }
 
-/** The list with this node's room, and without the nodes that can't have replicas. */
+/**
+ * The list with this node's room, and without the nodes that can't have replicas. A member that is down stays listed,
+ * because it will replay the requests that it has missed.
+ */
 function smallNodesWith({ settings, nodes }: MetaState, own: NodeId, roomBytes: number): string {
   const isMember = (node: NodeId): boolean =>
     nodes.some(({ id, state }) => id === node && (state === 'up' || state === 'draining'));

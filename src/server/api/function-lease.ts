@@ -2,6 +2,10 @@
  * Ensures that no node uses outdated function libraries after a change has been acknowledged
  * (docs/design/data.md#functions). A node may use its copy for `LEASE_MS` after it starts a linearizable read of the
  * meta group. A change is acknowledged once every node has heard of it, or their leases have expired.
+ * Until then, calls through different nodes may use different versions.
+ *
+ * A renewal costs an entry in the meta group's log and a copy of the cluster state, so only a node that uses functions
+ * renews its lease. Its first call after a pause has to wait for that.
  *
  *   functionsChanged   u64 map version of the change      (the reply is empty)
  */

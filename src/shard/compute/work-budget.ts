@@ -331,6 +331,9 @@ export class WorkBudget {
  * Every request gets `freeSteps`. Whatever it uses beyond that is debt. The debt is paid off over time, as measured by
  * the log entries' timestamps. As the debt approaches `debtStepsMax`, requests start with smaller budgets. Earned steps
  * are a separate debt, so that one request that clears a backlog doesn't lower the budgets of those behind it.
+ *
+ * With the default settings, an entry or a burst of entries therefore uses at most three full budgets, the free steps
+ * of each request, two billion earned steps, and what one more request earns.
  */
 export const WORK_LIMITS = {
   ...DEFAULT_WORK_LIMITS,

@@ -5,7 +5,10 @@ import type { PossibleBudget } from './outlook.js';
 export class Amount {
   /** The upper bound, which is reserved. */
   max = 0;
-  /** The part of `max` that the writes may turn out not to add. */
+  /**
+   * The part of `max` that the writes may turn out not to add. A write that looks sure can still fail, for example
+   * because of a syntax error or a write ahead of it. What was evicted for it then stays free for the next writes.
+   */
   unsure = 0;
   /** The part of `unsure` that is needed only if a command in flight moves the keys' values elsewhere. */
   ifMoved = 0;

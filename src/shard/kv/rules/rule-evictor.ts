@@ -68,7 +68,10 @@ export class PendingEvictions {
 }
 
 export class RuleEvictor {
-  /** Created on first use, since most shards may have no keys with the prefix. */
+  /**
+   * A rule has its own table, because a pass of the shard's table takes too long to tell a small prefix's keys apart.
+   * It is created on first use, since most shards may have no keys with the prefix.
+   */
   uses: UseTable | null = null;
   private readonly item = new Item();
   private cursor = 0;

@@ -4,6 +4,8 @@
  * A lookup misses the cache in the index and again at the item, and each miss stalls the CPU. When this memory is read
  * for many keys in one tight loop, the misses overlap. Prefetching never changes a result: a wrong guess only costs
  * time. But hashes are remembered by their position in a buffer, so the buffer of a batch of reads must never be reused.
+ *
+ * The gain grows with the table. If the table fits in the CPU cache, the extra pass costs about as much as it saves.
  */
 import { EMPTY_BYTES, readU32 } from '../../../foundation/base/index.js';
 import { isCall, operandsAt } from '../../protocol/index.js';

@@ -5,6 +5,7 @@
  *
  * V8 may store a string as a view of a longer one, or as a tree of its parts, and doesn't say so. A short string can
  * therefore keep much memory alive. So before any memory is returned, each string is replaced with a plain copy.
+ * A string and its copy both exist until every reference has been replaced, and that extra memory isn't charged.
  */
 import type { Pausable, WorkBudget } from '../../compute/index.js';
 import { copyOfString, SHARING_BYTES_MIN, STRING_OVERHEAD_BYTES } from '../strings.js';

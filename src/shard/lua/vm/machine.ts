@@ -217,7 +217,11 @@ export class Machine implements OperatorRuntime {
   inputs: LuaValue[] = [];
   /** In a function library: the registered function to call after the main function. */
   callback: LuaValue = undefined;
-  /** The number of waiting tasks that don't say which values they refer to (`Call.kept`). */
+  /**
+   * The number of waiting tasks that don't say which values they refer to (`Call.kept`). Garbage isn't collected while
+   * there is one. That is the case in a callback of `table.sort`, `table.foreach`, `table.foreachi`, `string.gsub` or
+   * `load`, in an error handler of `xpcall`, and in a metamethod for a comparison or for `tostring`.
+   */
   opaqueTasks = 0;
   /** The number of the last traversal (collector.ts). */
   lastMark = 0;

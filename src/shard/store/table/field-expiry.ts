@@ -126,7 +126,10 @@ export function visitExpiredFields(
   record.bytes = EMPTY_BYTES;
 }
 
-/** The key's expiry, or the first field expiry after `timeMs` if that is earlier. 0 means never. */
+/**
+ * The key's expiry, or the first field expiry after `timeMs` if that is earlier. 0 means never. If the leader's clock
+ * has passed this time, a read waits for the log's time, so that an expired field never returns.
+ */
 export function nextExpiryMsOf(item: StoredItem, timeMs: number): number {
   return earlierOf(item.expiryMs, seek(item, timeMs).nextMs);
 }
@@ -149,7 +152,10 @@ export function endMsOf(item: StoredItem): number {
   return earlierOf(expiryMs, expiryAt(forest.trees[FieldTree.byTime], -1));
 }
 
-/** The number that WATCH compares. Unlike the item's version, it changes as soon as a field expires. */
+/**
+ * The number that WATCH compares. Unlike the item's version, it changes as soon as a field expires. Reaping changes it
+ * again, so EXEC also fails if fields that had expired before the WATCH are reaped after it.
+ */
 export function watchedVersionOf(item: StoredItem, timeMs: number): number {
   const count = expiredFieldCount(item, timeMs);
   if (count === 0) return item.version;

@@ -60,7 +60,8 @@ const PATH_BITS_MAX = 30;
 /**
  * A record's charge against the memory limit. It covers the record's cell (its bytes in a leaf page), and a share of the
  * free space that `FILL_BYTES_MIN` allows. The charge affects command results, so changing it requires a new cluster
- * version.
+ * version. A list or stream that changes only at its ends has full pages, so it is charged up to a sixth more than it
+ * takes.
  */
 export function chargeOfRecord(length: number, isSorted: boolean): number {
   if (length > INLINE_BYTES_MAX) return length + (length >>> 4) + 48;
@@ -427,7 +428,10 @@ export class Tree extends Summary {
     return cellBytes < (branch.count - 1) * fillBytesMinOf(this.isSorted);
   }
 
-  /** Frees leaves of a branch that is open for editing, until it isn't sparse. Its totals stay the same. */
+  /**
+   * Frees leaves of a branch that is open for editing, until it isn't sparse. Its totals stay the same. This work
+   * depends on the layout of pages, which may differ between replicas, so it isn't charged to the work budget.
+   */
   private repack(branch: Page): void {
     const { cellBytes } = sumOfChildren(branch, 0, branch.count, this.isSorted);
     while (this.isSparse(branch, cellBytes))

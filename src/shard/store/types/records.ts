@@ -18,7 +18,10 @@ import { stepsForBytes, type WorkBudget } from '../../compute/index.js';
 /** The limits of an ordinary packed value. */
 export const SHORT_PACKED_COUNT_MAX = 128;
 export const SHORT_PACKED_BYTES_MAX = 4096;
-/** The limits of a packed value with more records than that. Its type must allow it. */
+/**
+ * The limits of a packed value with more records than that. Its type must allow it. A command copies the value and
+ * usually searches it from the start, so at these limits it is slower than a tree, but far smaller.
+ */
 export const PACKED_COUNT_MAX = 512;
 export const PACKED_BYTES_MAX = 8192;
 

@@ -7,6 +7,8 @@
  *
  * Names and values are compact strings (table/compact-strings.ts), and names are always text. A position is lower than
  * any head of text. It is one more than the previous entry's was when the entry was added, which limits a run's length.
+ *
+ * The portable form has no runs, so a copy of a stream repeats the names in every entry, and can be much larger.
  */
 import { EMPTY_BYTES, type ByteWriter } from '../../../foundation/base/index.js';
 import type { WorkBudget } from '../../compute/index.js';
