@@ -61,6 +61,7 @@ const WRITE_PIECE_BYTES_MAX = 4 * 1024 * 1024;
 const WRITE_PIECE_BYTES_MIN = 1024;
 /**
  * The bytes to read per request. A response of this size fits into the smallest allowed `limits.grpcMessageBytesMax`.
+ * Bulk reads don't set `acceptsParts`, so the limit on a message keeps their batches small.
  */
 const READ_PIECE_BYTES = 512 * 1024;
 const PIECEWISE_READS_MAX = 8;

@@ -5,6 +5,9 @@
  * Invariant: `onOpen` is called when the server's headers arrive, which the server sends once it has accepted the
  * stream. A message written after `onOpen` is never sent twice, because grpc-js doesn't retry a call once it has
  * received the server's headers.
+ *
+ * Node's `http2` in place of grpc-js saves some of the client's CPU time, but doesn't make a warm client faster, and
+ * needs connection handling of our own. The low-level call API of grpc-js saves nothing measurable.
  */
 import {
   credentials,

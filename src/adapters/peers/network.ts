@@ -672,7 +672,7 @@ class PeerLink {
 
   /**
    * Moves this node's frames to the incoming connection. They wait there until the peer confirms the move, which shows
-   * that it has received all earlier frames.
+   * that it has received all earlier frames. That delays them by one round trip, once per link.
    */
   moveIfDue(nowMs: MonoMs): void {
     const { out, incoming } = this;

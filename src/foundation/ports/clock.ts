@@ -26,7 +26,8 @@ export interface Timers {
   soon(run: () => void): void;
   /**
    * Runs `run` once, right after the current event's handler and before more input is read. This is only an
-   * optimization, so use `soon` if it is absent.
+   * optimization, so use `soon` if it is absent, as it is in embedded nodes and the simulator. The simulator still
+   * covers every order of events, because running at once is the same as waiting and finding no other input.
    */
   afterEvent?(run: () => void): void;
 }

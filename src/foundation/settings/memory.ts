@@ -238,7 +238,8 @@ export function residentBytesBound(
 
 /**
  * Above this use, a server collects garbage and disconnects clients (docs/design/requests.md#near-the-memory-limit).
- * The rest of the limit is for what each process allocates before that takes effect.
+ * The rest of the limit is for what each process allocates before that takes effect. Above 1 GiB, the margin is that of
+ * memory pressure (cluster/replicas/memory-guard.ts), so that clients are disconnected before keys are evicted.
  */
 export function clientCeilingBytes(limitBytes: number, processes: number): number {
   const marginBytes = Math.min(limitBytes / 8, 64 * MIB + limitBytes / 16);

@@ -157,7 +157,8 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   pendingReadyAt = 0;
   /**
    * Allocates memory for small entries from the leader. Each replica has its own allocator. With a shared one, the few
-   * entries of an idle group would keep many slabs from being freed.
+   * entries of an idle group would keep many slabs from being freed. Duplicate appends take space too, so in the worst
+   * case each small entry in memory keeps a whole slab alive.
    */
   readonly receivedEntries = new Slab();
   /** Set while a snapshot is replacing the state. No Ready is taken from the core during that time. */

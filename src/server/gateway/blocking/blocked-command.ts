@@ -294,7 +294,10 @@ export class BlockedCommand implements BlockingRequest, GatewayClient, WaiterHol
     this.endMs = this.startMs + Math.max(0, (call.wait.timeoutMs || Infinity) - request.waitedMs);
   }
 
-  /** Starts the command, or returns its result if it can't start. A busy worker skips the first check. */
+  /**
+   * Starts the command, or returns its result if it can't start. A busy worker skips the first check, at the price of
+   * one write that finds nothing when it runs out of work.
+   */
   start(hasInputEnded: boolean): Uint8Array | null {
     const { wait, command, deps, queue } = this;
     const keyCount = wait.endAt - wait.firstAt;

@@ -7,6 +7,8 @@
  * - The clients that have been woken for the key, until their tries are ahead of it, and the checks that may wake more.
  * - While the key has waiters, the adds that were in flight when the removal arrived, and its own connection's adds.
  *
+ * A held removal thus takes about one commit and one round trip longer.
+ *
  * Nearly every script of a job queue declares the key that its workers wait for. So that they still share log entries, a
  * script waits for another script only if that was in flight from the same connection when it arrived.
  *

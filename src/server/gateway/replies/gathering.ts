@@ -27,6 +27,7 @@ export class Gathering {
   /**
    * Once half of the memory is used, only the oldest command may grow. What it has gathered isn't freed until it ends, so
    * it waits only for memory that something else holds, and commands can't deadlock. After false, `retry` is called.
+   * The oldest command may gather `bytesMax` itself, so together they can exceed the limit by as much again.
    */
   mayGrow(command: Gatherer, retry: () => void): boolean {
     const { running, memory } = this;

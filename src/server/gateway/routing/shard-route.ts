@@ -41,7 +41,10 @@ const AVOID_MS = 25;
  */
 const RESENT_BYTES_PER_MS = 8 * 1024;
 const AVOID_MS_MAX = 250;
-/** How long to wait before resending the commands that a busy shard has rejected. */
+/**
+ * How long to wait before resending the commands that a busy shard has rejected. The route is rerouting meanwhile, so
+ * all of the node's clients wait for that shard.
+ */
 const BUSY_RETRY_MS = 250;
 /**
  * Rejected commands are normally resent as soon as all responses have arrived. After this many reroutes in a row, they

@@ -267,7 +267,8 @@ export class TransactionCoordinator {
 
   /**
    * A long read first only takes its locks, and then reads outside the log, where it can return streams. If `decide`
-   * succeeds, no shard can have released the locks in between.
+   * succeeds, no shard can have released the locks in between. Writers of its keys wait, and may time out, until the
+   * results that aren't streams have arrived.
    */
   private *commit(run: Run): Steps<Outcome> {
     const { attempt, joiner } = run;

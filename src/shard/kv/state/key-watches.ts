@@ -4,6 +4,9 @@
  *
  *   marker:  u8 database | key | u64 id | u32 owner | u8 isSet | u64 expiresMs
  *
+ * A stream needs a marker because a change of its consumer groups gives it a new version, but doesn't abort a WATCH
+ * in Redis.
+ *
  * Invariants: a marker's flag is set from the first change of its key on. `markers` is ordered by expiry.
  */
 import { ByteWriter, copyBytes, equalBytes, type ByteReader } from '../../../foundation/base/index.js';

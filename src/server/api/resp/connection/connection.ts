@@ -91,7 +91,7 @@ export class Connection
   private closesWhenIdle = false;
   /**
    * True if the pending commands arrived together and are all reads or all writes, so their results will arrive at
-   * about the same time.
+   * about the same time. In a mixed pipeline, a read's reply would be held until a later write's fsync.
    */
   private mayHoldReplies = false;
   private readonly parser: RespParser;
