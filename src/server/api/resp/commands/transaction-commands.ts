@@ -101,6 +101,7 @@ class WatchScan extends MultiShardScan {
     const key = this.keyAt(cursor);
     if (reader.u8() === Tag.nil) {
       const { entropy } = this.server;
+      // The ID is random, so that a client can't forge a stamp with another client's marker.
       this.creating.set(cursor, { database, key, id: 1 + (entropy.u32() >>> 12) * 2 ** 32 + entropy.u32() });
       this.server.markers.creatingCount++;
       return true;
