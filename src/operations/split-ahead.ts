@@ -2,13 +2,10 @@
  * Splits a cluster's shards before a restore or an import fills them, while there are few keys to copy
  * (docs/design/moving-keys.md#restores). If that isn't possible, the data is loaded anyway.
  *
- * The size comes from a backup's manifest, a pass over a file's or a prefix's keys, Redis' `used_memory_dataset`, or a
- * sample of another cluster's keys, which can miss a few very large ones.
- *
- * The expected sizes come from a backup's shards, from a pass over the keys of a file or of a restored prefix, or from a
- * Redis server's `used_memory_dataset`. `quorate follow` may have only read access, so it samples one scan page of each
- * shard, which can miss a few very large keys. A pipe has no known size. Automatic placements aren't restored, so each shard
- * of a backup counts as at least its slots' part of the total.
+ * The expected sizes come from a backup's shards, from a pass over the keys of a file or of a restored prefix, or from
+ * a Redis server's `used_memory_dataset`. `quorate follow` may have only read access, so it samples one scan page of
+ * each shard, which can miss a few very large keys. A pipe has no known size. Automatic placements aren't restored, so
+ * each shard of a backup counts as at least its slots' part of the total.
  */
 import {
   hasSlot,

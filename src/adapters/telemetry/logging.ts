@@ -30,6 +30,7 @@ import type { EndedRequest, RequestWatcher } from './tracer.js';
 
 const RECENT_CHARACTERS_MAX = 512 * 1024;
 const KEY_BYTES_SHOWN_MAX = 256;
+/** Each line blocks the event loop until it is written, so an unlimited rate could stall a busy node. */
 export const LINES_PER_SECOND_MAX = 200;
 
 export interface PinoLoggerOptions {
@@ -239,7 +240,8 @@ interface ClientTrace {
 /**
  * Logs individual requests while the `request` component's log level is `debug` or `trace`. Also collects the requests of any
  * client that an administrator is tracing. In both cases, the tracer (tracer.ts) records a span for the request, as if
- * the request had been sampled. A request's trace id is its correlation id.
+ * the request had been sampled. A request's trace id is its correlation id. A line has an error's code, but not its
+ * message, which could quote a secret from a mistyped command.
  *
  * Invariants: at most `CLIENTS_MAX` clients are traced, each with at most `COMMANDS_MAX` unfetched commands. A client's
  * trace expires `LEASE_MS` after it was last fetched. Tracing a client never writes its commands or keys to the log.

@@ -7,7 +7,10 @@ import {
   type LeaderTransferRequest,
 } from '../../replication/host/index.js';
 
-/** How long a replica keeps its leadership after it becomes leader, or after the last attempt to transfer it. */
+/**
+ * How long a replica keeps its leadership after it becomes leader, or after the last attempt to transfer it. Together
+ * with `UP_FOR_MS`, this limits how often an unstable node or zone can move a leader.
+ */
 const TENURE_MS = 10_000;
 /** Replaces `TENURE_MS` on a node that shouldn't lead any groups. */
 const SHORT_TENURE_MS = 250;

@@ -39,6 +39,7 @@ const HINTS_MAX = 4096;
 
 /**
  * For this many periods after startup, this node reports no unreachable nodes, because links take a moment to come up.
+ * It then reports even an empty set, to replace the report from its previous run. Reports are kept only in memory.
  */
 const PERIODS_UNTIL_FIRST_REPORT = 40;
 

@@ -4,7 +4,11 @@
  */
 import type { NodeFilter } from './transfer-graph.js';
 
-/** Nodes that share this many shards aren't preferred for more, so that a large node's failure burdens many others. */
+/**
+ * Nodes that share this many shards aren't preferred for more, so that a large node's failure burdens many others.
+ * Otherwise, two nodes would take over all of its leaderships, and be the only sources for rebuilding its replicas.
+ * Such a node gains little from copysets, because it already fills its frames.
+ */
 export const SHARED_SHARDS_MAX = 8;
 
 export class Copysets {

@@ -3,7 +3,9 @@
  * (docs/design/cluster.md#who-deleted-a-key). They are kept in a ring buffer that grows to a fixed size. After that, adding
  * a request allocates nothing.
  *
- * A request is added when it is admitted, so this class doesn't know whether it actually deleted anything.
+ * A request is added when it is admitted, so this class doesn't know whether it actually deleted anything. A command
+ * that deletes a key by giving it an expiry time in the past isn't added. The requests reveal users and their addresses
+ * for any key, so reading them takes the administrative permission `quorate|trace`.
  *
  * Keys are identified by a 32-bit hash, so a full buffer shows a wrong sender for about one key in 500,000. Times are
  * reported as ages on the monotonic clock, so wrong wall clocks don't reorder the requests of different nodes.

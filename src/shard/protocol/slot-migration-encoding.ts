@@ -324,7 +324,8 @@ export function encodeSeal(w: ByteWriter, epoch: MapVersion, maySeparate = false
  * Starts a `receive` command. The caller appends the records.
  *
  * @param number The command's position among the `receive` commands sent to this shard in this attempt, from 0.
- * @param last If not null, this is the last command. It seals the receiving shard too.
+ * @param last If not null, this is the last command. It seals the receiving shard too, so that a command such as
+ *   FLUSHDB can't change the copy before the commit.
  */
 export function beginReceive(w: ByteWriter, epoch: MapVersion, number: number, last: Summary | null): void {
   beginCommand(w, Op.receive);

@@ -186,6 +186,7 @@ export class PlanDriver {
   private perform(plan: Plan, index: number, move: Move, track: MoveTrack, step: Step, nowMs: MonoMs): void {
     switch (step.kind) {
       case 'advance':
+        // A paused plan starts no move and changes no voters, but learners that exist keep receiving their data.
         if (plan.state === 'paused' && (step.to === 'adding' || step.to === 'switching')) return;
         this.advance(plan, index, move, track, step, nowMs);
         return;

@@ -1,6 +1,7 @@
 /**
  * Compares the keys that a target has kept from earlier attempts with the sources' keys
- * (docs/design/moving-keys.md#kept-copies). Nothing here changes a shard.
+ * (docs/design/moving-keys.md#kept-copies). Nothing here changes a shard. A collection that has changed since an
+ * earlier attempt, or was only partly copied, is copied again as a whole.
  */
 import { ByteReader, must, type ByteWriter } from '../../../foundation/base/index.js';
 import {

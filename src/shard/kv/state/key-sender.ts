@@ -184,7 +184,10 @@ export class KeySender {
   private copiedKeys = 0;
   private readonly item = new Item();
 
-  /** The last batch, its token, and the previous token. A token is a digest of all batches so far. */
+  /**
+   * The last batch, its token, and the previous token. A token is a digest of all batches so far, so a new leader can't
+   * continue a copy whose changes only the old leader has tracked.
+   */
   private batch: Uint8Array | null = null;
   private token = 0;
   private previousToken = 0;
