@@ -18,6 +18,7 @@ type AdminAction = Omit<ManageRequest, 'dryRun' | 'forwarded'>;
 export class Administrators {
   private readonly drained = new Set<NodeId>();
   private readonly paused = new Set<number>();
+  private isResting = false;
 
   constructor(private readonly world: FaultWorld) {}
 
@@ -37,16 +38,30 @@ export class Administrators {
       { action: 'abort', plan },
     ] as AdminAction[];
     const adminAction = (prng.chance(0.5) ? this.move(prng, nodes) : null) ?? prng.pick(adminActions);
-    if (adminAction.action === 'drain') this.drained.add(node);
-    if (adminAction.action === 'pause') this.paused.add(plan);
-    this.ask(machine, adminAction, () => undefined);
+    this.begin(machine, adminAction);
   }
 
   /** Sends the request to a random node, and ignores the outcome. */
   request(prng: Prng, adminAction: AdminRequest): void {
     const machine = this.anyone(prng);
-    if (adminAction.action === 'pause') this.paused.add(adminAction.plan);
-    if (machine !== null) this.ask(machine, adminAction, () => undefined);
+    if (machine === null) this.remember(adminAction);
+    else this.begin(machine, adminAction);
+  }
+
+  /** A request that is still waiting for a coordinator can overtake the one that undoes it, so it is undone again. */
+  private begin(machine: Machine, adminAction: AdminAction): void {
+    this.remember(adminAction);
+    this.ask(machine, adminAction, () => {
+      if (!this.isResting) return;
+      this.remember(adminAction);
+      this.rest();
+    });
+  }
+
+  private remember(adminAction: AdminAction): void {
+    const request = adminAction as AdminRequest;
+    if (request.action === 'drain') this.drained.add(request.node);
+    if (request.action === 'pause') this.paused.add(request.plan);
   }
 
   /**
@@ -77,6 +92,7 @@ export class Administrators {
 
   /** Retries until every drained node is back in service and every paused plan has resumed. */
   rest(): void {
+    this.isResting = true;
     for (const node of this.drained) this.retryUntilDone({ action: 'undrain', node } as AdminAction);
     for (const plan of this.paused) this.retryUntilDone({ action: 'resume', plan } as AdminAction);
     this.drained.clear();
