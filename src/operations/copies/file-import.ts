@@ -10,7 +10,7 @@ import type { Selection } from './claim.js';
 import { shownNameOf, type SourceEntry } from './copy-counts.js';
 import { entriesOf, reportTo } from './file-entries.js';
 import { FileFit } from './file-fit.js';
-import { checkLibraries, type SourceLibraries } from './libraries.js';
+import { checkLibraries, checkLibrariesFit, type SourceLibraries } from './libraries.js';
 import { MergedTags } from './merged-tags.js';
 import { SpooledInput } from './spooled-input.js';
 import { withStoredKeys, type StoredKey } from './stored-keys.js';
@@ -80,12 +80,14 @@ export function fileInput(
           () => undefined,
           onLibraries,
         );
+        const isWhole = !isMerge && selection.choice === null && selection.prefixes.includesAll;
         const fit = new FileFit(await capacityOf(admin, note), {
-          isWhole: !isMerge && selection.choice === null && selection.prefixes.includesAll,
+          isWhole,
           hasPlacements: !store.placements.isEmpty,
           nowMs: store.clusterMs,
         });
         const expected = await checkEntries(from.name, file, selection, store, tags, fit);
+        if (isWhole && selection.mode === 'replace') checkLibrariesFit(from.name, libraries ?? []);
         if (selection.prefixes.includesAll || tags.hasSelectedKeys) return expected;
         throw new QuorateError(
           'REJECTED',

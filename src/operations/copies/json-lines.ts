@@ -52,7 +52,7 @@ const ELEMENT_FORMS: Record<CollectionType, string> = {
   set: 'each must be one string',
   hash: 'each must be ["FIELD","VALUE"]',
   zset: 'each must be ["MEMBER","SCORE"]',
-  stream: 'see docs/internals/formats.md',
+  stream: 'its elements must have the form and the order that quorate export writes',
 };
 
 export class MalformedExport extends Error {

@@ -5,6 +5,7 @@ import { readDumpedLibraries } from '../../shard/rdb/index.js';
 import type { BulkClient } from '../../client/index.js';
 import { FUNCTION_TABLE_BYTES_MAX } from '../../cluster/meta/index.js';
 import { lineOf } from '../bytes-text.js';
+import { bytesText } from '../text.js';
 
 /** A source's libraries, or why they can't be read. */
 export type SourceLibraries = readonly Uint8Array[] | string;
@@ -49,6 +50,16 @@ export function checkLibraries(name: string, libraries: SourceLibraries): void {
         `${functions.slice('ERR '.length)} (library ${i + 1} of ${libraries.length})`,
       );
   }
+}
+
+/** For a file that replaces everything. Skipping its libraries would leave the old ones with the new keys. */
+export function checkLibrariesFit(name: string, libraries: SourceLibraries): void {
+  if (typeof libraries === 'string' || !areTooLarge(libraries)) return;
+  throw new QuorateError(
+    'REJECTED',
+    `${name} doesn't fit: its function libraries are above the limit of ${bytesText(FUNCTION_TABLE_BYTES_MAX)}`,
+    { next: 'nothing was changed; without --replace, the libraries are skipped' },
+  );
 }
 
 export function skippedLibrariesText(why: string): string {

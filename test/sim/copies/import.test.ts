@@ -104,6 +104,14 @@ test("a file that can't fit changes nothing, unless its keys may be evicted", ()
     expect(await refusal(large, ' --replace --yes')).toContain(
       'the key k in database 0 has a value or element above',
     );
+    const libraries = [
+      Buffer.from('REDIS0004\x00\x03new\x012\xf5\x80\0\x10\0\x01', 'latin1'),
+      Buffer.alloc(2 ** 20 + 1, ' '),
+      Buffer.of(255),
+    ];
+    expect(await refusal(libraries, ' --replace --yes')).toContain(
+      'its function libraries are above the limit of 1.0 MiB',
+    );
     await world.run('config set eviction.policy lru --yes');
     expect(await refusal(file, ' --replace --yes')).toContain("doesn't fit");
     expect((await pipe(world, file, ' --merge')).out).toContain('imported 80 keys');
