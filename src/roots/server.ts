@@ -47,7 +47,14 @@ import {
   systemTimers,
   withFreePorts,
 } from '../adapters/index.js';
-import { EXIT_CODES, MetricsRegistry, QuorateError, VERSION, type Fatal } from '../foundation/base/index.js';
+import {
+  BUFFERS,
+  EXIT_CODES,
+  MetricsRegistry,
+  QuorateError,
+  VERSION,
+  type Fatal,
+} from '../foundation/base/index.js';
 import type { ServerRequest } from '../cli/index.js';
 import { createNode, OTHER_PROCESSES_START } from '../server/node/index.js';
 import { recoverMeta, type MetaRecovery } from '../cluster/replicas/index.js';
@@ -151,6 +158,7 @@ function runNode(
   const settings = resolveMemory(loaded.settings, nodesHere());
   const supervised = typeof parent === 'boolean' ? null : parent;
   const plan = memoryPlan(settings.memory.max);
+  BUFFERS.keptBytesMax = plan.poolBytesMax;
   if (plan.keepsYoungGenerationSmall) keepYoungGenerationSmall();
   if (plan.collectsOldGenerationRarely) collectOldGenerationRarely();
   if (plan.deadBufferBytesMax < Infinity) limitDeadBuffers(plan.deadBufferBytesMax);

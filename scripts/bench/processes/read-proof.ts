@@ -56,12 +56,14 @@ export function findReadProblem(
   inFlightMax: number,
 ): string | null {
   const added = (counter: keyof ReadCounters): number => after[counter] - before[counter];
-  const neededFor = (count: number): number => (count === 0 ? 0 : Math.max(1, Math.ceil(count / inFlightMax)));
+  const neededFor = (count: number): number =>
+    count === 0 ? 0 : Math.max(1, Math.ceil(count / inFlightMax));
   const [confirmed, rounds, inTransactions] = [added('confirmed'), added('rounds'), added('inTransactions')];
   const transactions = added('readTransactions') + added('writeTransactions');
   if (transactions < neededFor(inTransactions))
     return `not linearizable: ${transactions} transactions for ${inTransactions} reads across shards`;
-  const requests = Math.max(0, reads - inTransactions) + REQUESTS_PER_TRANSACTION_MIN * added('readTransactions');
+  const requests =
+    Math.max(0, reads - inTransactions) + REQUESTS_PER_TRANSACTION_MIN * added('readTransactions');
   const needRound = Math.max(0, requests - added('inLog'));
   const roundsMin = neededFor(needRound);
   if (confirmed < needRound) {

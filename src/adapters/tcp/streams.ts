@@ -123,8 +123,7 @@ class TcpStream implements ByteStream {
   /** Node.js calls back once it no longer reads the copy, also if the socket fails or is destroyed first. */
   private writeCopy(bytes: Uint8Array): boolean {
     if (!BUFFERS.hasSize(bytes.length)) return this.socket.write(Buffer.from(bytes));
-    const copy = BUFFERS.take(bytes.length).subarray(0, bytes.length);
-    copy.set(bytes);
+    const copy = BUFFERS.copy(bytes);
     return this.socket.write(copy, () => BUFFERS.give(copy));
   }
 

@@ -1,64 +1,111 @@
 /**
  * Large buffers that are used again (docs/design/memory.md#large-buffers). V8 frees a large buffer only in a full
- * collection, and starts one for every 64 MiB of new buffers, so a new buffer for each reply costs more than the reply.
+ * collection, and starts one for every 64 MiB of new buffers, so a new buffer for each value costs more than the value.
  *
- * A buffer has one owner from `take` until `give`. The owner lends its bytes only for the duration of a call, and keeps
- * no view of them afterward. A buffer that is never given back is ordinary garbage.
+ * Whoever calls `take` owns the buffer, and lends its bytes only for the duration of a call. A callee that needs them
+ * for longer copies them, or, if its interface says that they no longer change, calls `hold`. Each `take` and each `hold`
+ * ends with one `give`. A buffer that is never given back is ordinary garbage.
  */
 import { allocateBytes } from './allocations.js';
 import { assert } from './assert.js';
 
-/** The pool has buffers of each power of two in this range. Smaller ones die young, where they are cheap. */
-const POOLED_BYTES_MIN = 16 * 1024;
-const POOLED_BYTES_MAX = 2 * 1024 * 1024;
-/** This is part of the fixed memory that a node may use beyond its data. */
-const KEPT_BYTES_MAX = 8 * 1024 * 1024;
+/** Smaller buffers die young, where they are cheap. */
+const POOLED_BYTES_MIN = 8 * 1024 + 1;
+/** Larger commands and frames are passed on without holds (large-buffers.ts), so they must never be reused. */
+export const POOLED_BYTES_MAX = 2 * 1024 * 1024;
+const DEFAULT_KEPT_BYTES_MAX = 8 * 1024 * 1024;
 const RELEASED_BYTE = 0xdb;
+
+interface Pooled {
+  /** The whole buffer. */
+  readonly bytes: Uint8Array;
+  /** The calls of `give` that are still due. */
+  holds: number;
+  /** The order in which the kept buffers were given back. */
+  givenAt: number;
+}
+
+/** For tests. See `BufferPool.check`. */
+export interface BufferChecks {
+  /** A lower minimum puts small values on the paths of large ones. */
+  readonly pooledBytesMin?: number;
+  onTaken?(buffer: ArrayBufferLike): void;
+  onReleased?(buffer: ArrayBufferLike): void;
+}
 
 export class BufferPool {
   /** The size of the buffers that wait to be used again. */
   keptBytes = 0;
-  /** By size. The most recently used buffer is taken first, because it may still be in the CPU's cache. */
-  private readonly kept = new Map<number, ArrayBuffer[]>();
-  /** The buffers that have an owner. Null unless `check` was called. */
-  private owned: WeakSet<ArrayBufferLike> | null = null;
-  /** Their number. */
+  /** A server sets this to its share of the node's memory (foundation/settings/memory.ts). */
+  keptBytesMax = DEFAULT_KEPT_BYTES_MAX;
+  /** The number of buffers that have been taken and not released. */
   ownedCount = 0;
+  private readonly all = new WeakMap<ArrayBufferLike, Pooled>();
+  /** By size, oldest first. The newest is taken first, because it may still be in the CPU's cache. */
+  private readonly kept = new Map<number, Pooled[]>();
+  private givenCount = 0;
+  private pooledBytesMin = POOLED_BYTES_MIN;
+  private checks: BufferChecks | null = null;
 
   /** Whether `take` would return a buffer that can be used again. */
   hasSize(count: number): boolean {
-    return count > POOLED_BYTES_MIN / 2 && count <= POOLED_BYTES_MAX;
+    return count >= this.pooledBytesMin && count <= POOLED_BYTES_MAX;
   }
 
   /** Returns at least `count` bytes. They may hold another client's data, so only what is written to them may be read. */
   take(count: number): Uint8Array {
     if (!this.hasSize(count)) return allocateBytes(count);
-    const size = 2 ** (32 - Math.clz32(count - 1));
-    const buffer = this.kept.get(size)?.pop();
-    if (buffer !== undefined) this.keptBytes -= size;
-    const bytes = buffer === undefined ? allocateBytes(size) : new Uint8Array(buffer);
-    if (this.owned !== null) {
-      this.owned.add(bytes.buffer);
-      this.ownedCount++;
-    }
-    return bytes;
+    const size = sizeFor(count);
+    let pooled = this.kept.get(size)?.pop();
+    if (pooled === undefined) {
+      pooled = { bytes: allocateBytes(size), holds: 0, givenAt: 0 };
+      this.all.set(pooled.bytes.buffer, pooled);
+    } else this.keptBytes -= size;
+    pooled.holds = 1;
+    this.ownedCount++;
+    this.checks?.onTaken?.(pooled.bytes.buffer);
+    return pooled.bytes;
   }
 
-  /** Ends the ownership of a result of `take`. `view` may be any part of it. */
+  /** Like `take`, but returns exactly a copy of `source[start, end)`. */
+  copy(source: Uint8Array, start = 0, end = source.length): Uint8Array {
+    const copy = this.take(end - start).subarray(0, end - start);
+    copy.set(source.subarray(start, end));
+    return copy;
+  }
+
+  /** Keeps the bytes valid until a further `give`. Like `give`, it ignores bytes that aren't from the pool. */
+  hold(view: Uint8Array): void {
+    const pooled = this.all.get(view.buffer);
+    if (pooled === undefined) return;
+    assert(pooled.holds > 0, 'a buffer was used after it had been given back');
+    pooled.holds++;
+  }
+
+  /** Ends one `take` or `hold`. `view` may be any part of the buffer. */
   give(view: Uint8Array): void {
-    const buffer = view.buffer as ArrayBuffer;
-    const size = buffer.byteLength;
-    if (!this.hasSize(size)) return;
-    if (this.owned !== null) {
-      assert(this.owned.delete(buffer), 'a buffer was given back twice, or is not from the pool');
-      this.ownedCount--;
-      new Uint8Array(buffer).fill(RELEASED_BYTE);
-    }
-    if (this.keptBytes + size > KEPT_BYTES_MAX) return;
-    this.keptBytes += size;
-    const kept = this.kept.get(size);
-    if (kept === undefined) this.kept.set(size, [buffer]);
-    else kept.push(buffer);
+    const pooled = this.all.get(view.buffer);
+    if (pooled === undefined) return;
+    assert(pooled.holds > 0, 'a buffer was given back twice');
+    if (--pooled.holds > 0) return;
+    const { bytes } = pooled;
+    this.onReleased(bytes.buffer);
+    if (this.checks !== null) bytes.fill(RELEASED_BYTE);
+    pooled.givenAt = ++this.givenCount;
+    const kept = this.kept.get(bytes.length);
+    if (kept === undefined) this.kept.set(bytes.length, [pooled]);
+    else kept.push(pooled);
+    this.keptBytes += bytes.length;
+    while (this.keptBytes > this.keptBytesMax) this.dropOldest();
+  }
+
+  /** Takes the buffer out of the pool for good, so that it can go to code that never gives it back. */
+  disown(view: Uint8Array): void {
+    const pooled = this.all.get(view.buffer);
+    if (pooled === undefined) return;
+    assert(pooled.holds > 0, 'a buffer was used after it had been given back');
+    this.all.delete(view.buffer);
+    this.onReleased(view.buffer);
   }
 
   /** Makes garbage of the buffers that are kept. */
@@ -67,10 +114,30 @@ export class BufferPool {
     this.keptBytes = 0;
   }
 
-  /** For tests: from now on, overwrites each buffer that is given back, and counts the others in `ownedCount`. */
-  check(): void {
-    this.owned ??= new WeakSet();
+  /** For tests: from now on, overwrites each buffer that is released, so that a later use shows. */
+  check(checks: BufferChecks = {}): void {
+    this.checks = checks;
+    this.pooledBytesMin = checks.pooledBytesMin ?? POOLED_BYTES_MIN;
   }
+
+  private onReleased(buffer: ArrayBufferLike): void {
+    this.ownedCount--;
+    this.checks?.onReleased?.(buffer);
+  }
+
+  /** Otherwise, sizes that are no longer in use would fill the pool. */
+  private dropOldest(): void {
+    let oldest: Pooled[] = [];
+    for (const kept of this.kept.values())
+      if ((kept[0]?.givenAt ?? Infinity) < (oldest[0]?.givenAt ?? Infinity)) oldest = kept;
+    this.keptBytes -= (oldest.shift() as Pooled).bytes.length;
+  }
+}
+
+/** The sizes are the powers of two and the midpoints between them, so at most a third of a buffer is unused. */
+function sizeFor(count: number): number {
+  const power = 2 ** (32 - Math.clz32(count - 1));
+  return count <= 0.75 * power ? 0.75 * power : power;
 }
 
 /** Shared by all nodes of the process. */

@@ -5,7 +5,7 @@
  * throws `ShortBytesError` instead, which decoders report as malformed input.
  */
 import { allocateBytes } from './allocations.js';
-import type { BufferPool } from './buffer-pool.js';
+import { POOLED_BYTES_MAX, type BufferPool } from './buffer-pool.js';
 import { decodeUtf8, encodeUtf8Into } from './utf8.js';
 
 export class ShortBytesError extends Error {
@@ -115,14 +115,14 @@ export class ByteWriter {
   }
 
   private grow(count: number): void {
+    const { pool } = this;
     const needed = this.length + count;
     let capacity = Math.max(1, this.buffer.length * 2);
     // Don't keep doubling for one large field. New memory is zero-filled, so that could take twice as long.
     // A pool rounds sizes up itself.
-    if (capacity < needed && count >= LARGE_FIELD_BYTES)
-      capacity = this.pool?.hasSize(needed) === true ? needed : needed + LARGE_FIELD_BYTES;
+    if (pool?.hasSize(needed) === true) capacity = Math.min(POOLED_BYTES_MAX, Math.max(capacity, needed));
+    else if (capacity < needed && count >= LARGE_FIELD_BYTES) capacity = needed + LARGE_FIELD_BYTES;
     while (capacity < needed) capacity *= 2;
-    const { pool } = this;
     const grown = pool === null ? allocateBytes(capacity) : pool.take(capacity);
     grown.set(this.buffer.subarray(0, this.length));
     pool?.give(this.buffer);

@@ -6,10 +6,11 @@
  * a slice at a time.
  */
 import { noteAllocation } from './allocations.js';
+import { POOLED_BYTES_MAX } from './buffer-pool.js';
 import { ByteWriter, copyBytes, EMPTY_BYTES, type Slab } from './bytes.js';
 
 /** A command or frame above this size is large. It must not be modified once it has been passed on. */
-export const COPIED_BYTES_MAX = 2 * 1024 * 1024;
+export const COPIED_BYTES_MAX = POOLED_BYTES_MAX;
 /** How much is written in one turn of the event loop. */
 export const BUFFER_SLICE_BYTES = 4 * 1024 * 1024;
 const PAGE_BYTES = 4096;

@@ -61,6 +61,8 @@ const GARBAGE_FREE_FROM_BYTES = 4096 * MIB;
  */
 const RARE_COLLECTIONS_FROM_BYTES = 2048 * MIB;
 
+const POOL_BYTES_MAX = 64 * MIB;
+
 /** The minimum size of a change feed. A smaller feed would not keep changes for a useful time. */
 const FEED_BYTES_MIN = 4 * 1024;
 
@@ -76,6 +78,8 @@ export interface MemoryPlan {
   readonly inputBytesMax: number;
   /** The total for all clients, including `inputBytesMax`, while the data uses all of `memory.max`. */
   readonly clientBytesMax: number;
+  /** The total for buffers that wait to be used again (foundation/base/buffer-pool.ts). */
+  readonly poolBytesMax: number;
   /** Whether V8's young generation is kept small, which costs CPU time. */
   readonly keepsYoungGenerationSmall: boolean;
   /** Whether V8's old generation may grow more between collections, which saves CPU time. */
@@ -99,6 +103,7 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
       inflightBytesMax: Infinity,
       inputBytesMax: INPUT_BYTES_MAX,
       clientBytesMax: Infinity,
+      poolBytesMax: POOL_BYTES_MAX,
       keepsYoungGenerationSmall: false,
       collectsOldGenerationRarely: true,
       compressesInBackground: true,
@@ -114,6 +119,7 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
     inflightBytesMax: Math.max(INFLIGHT_BYTES_MIN, Math.floor(divided / 8)),
     inputBytesMax: Math.min(INPUT_BYTES_MAX, Math.floor(divided / 8)),
     clientBytesMax: Math.floor(divided / 2),
+    poolBytesMax: Math.min(POOL_BYTES_MAX, Math.floor(divided / 6)),
     keepsYoungGenerationSmall: isTight,
     collectsOldGenerationRarely: memoryMax >= RARE_COLLECTIONS_FROM_BYTES,
     compressesInBackground: !isTight,

@@ -6,7 +6,14 @@ import { describe, expect, it } from 'vitest';
 
 import { readCountersOf, findReadProblem } from '../../../scripts/bench/processes/read-proof.js';
 
-const ZERO = { confirmed: 0, rounds: 0, inLog: 0, inTransactions: 0, readTransactions: 0, writeTransactions: 0 };
+const ZERO = {
+  confirmed: 0,
+  rounds: 0,
+  inLog: 0,
+  inTransactions: 0,
+  readTransactions: 0,
+  writeTransactions: 0,
+};
 
 describe('reads', () => {
   it('count when each was confirmed and there were enough rounds', () => {
@@ -46,7 +53,9 @@ describe('reads', () => {
     expect(findReadProblem(ZERO, after, 1000, 64)).toBeNull();
     expect(findReadProblem(ZERO, { ...after, inLog: 959 }, 1000, 64)).toContain('40 of 41');
     expect(findReadProblem({ ...ZERO, inLog: 960 }, after, 1000, 64)).toContain('40 of 1000');
-    expect(findReadProblem(ZERO, { ...ZERO, confirmed: 40, rounds: 0, inLog: 960 }, 1000, 64)).toContain('at least 1');
+    expect(findReadProblem(ZERO, { ...ZERO, confirmed: 40, rounds: 0, inLog: 960 }, 1000, 64)).toContain(
+      'at least 1',
+    );
   });
 
   it('in a transaction share its requests, which must be confirmed in two shards', () => {
