@@ -1,10 +1,10 @@
 /** An application's connection to the proxy: its buffers, its flow control, and what happens when it ends. */
-import { assert, ByteWriter } from '../foundation/base/index.js';
+import { assert } from '../foundation/base/index.js';
 import type { ByteStream, CancelTimer, StreamHandler } from '../foundation/ports/index.js';
 import { CommandReader } from './command-reader.js';
 import { Kind } from './commands.js';
-import { flushTo, trim } from './frames.js';
 import { LOW_MEMORY_BYTES, TICK_MS } from './options.js';
+import { Output, release, trim } from './output.js';
 import type { PopHold } from './pop-hold.js';
 import {
   IDLE_AFTER_MS,
@@ -45,9 +45,8 @@ export class ClientConnection implements StreamHandler, Application {
   /** As last reported to the host. */
   bufferedBytes = 0;
   private readonly reader: CommandReader;
-  private readonly output = new ByteWriter();
+  private readonly output: Output;
   private hasInputEnded = false;
-  private isFull = false;
   private isPaused = false;
   private hasNewPushes = false;
   /** True once the upstream connection has been given up. */
@@ -71,6 +70,7 @@ export class ClientConnection implements StreamHandler, Application {
     private readonly stream: ByteStream,
     private readonly host: ClientHost,
   ) {
+    this.output = new Output(stream);
     this.reader = new CommandReader(host, () => new Upstream(host, this));
     this.setActive(true);
   }
@@ -81,7 +81,7 @@ export class ClientConnection implements StreamHandler, Application {
   }
 
   onDrain(): void {
-    this.isFull = false;
+    this.output.isFull = false;
     this.stuckMs = 0;
     this.advance();
   }
@@ -101,7 +101,9 @@ export class ClientConnection implements StreamHandler, Application {
   }
 
   write(bytes: Uint8Array, start: number, end: number): void {
-    if (!this.isGone) this.output.bytes(bytes, start, end);
+    if (this.isGone) return;
+    if (this.isProbing) this.output.postpone(bytes, start, end);
+    else this.output.bytes(bytes, start, end);
   }
 
   push(bytes: Uint8Array, start: number, end: number): void {
@@ -145,6 +147,7 @@ export class ClientConnection implements StreamHandler, Application {
     this.controlFlow();
     if (!this.isFinished || !this.isStreamClosed) return;
     this.setActive(false);
+    release(this.output);
     this.host.remove(this);
   }
 
@@ -162,7 +165,8 @@ export class ClientConnection implements StreamHandler, Application {
 
   tick(): void {
     const unreadBytes = this.stream.bufferedBytes();
-    const isWaiting = this.isFinished || (this.isFull && (this.isPaused || this.reader.lastReply !== null));
+    const isWaiting =
+      this.isFinished || (this.output.isFull && (this.isPaused || this.reader.lastReply !== null));
     this.stuckMs = isWaiting && unreadBytes === this.lastUnreadBytes ? this.stuckMs + TICK_MS : 0;
     this.lastUnreadBytes = unreadBytes;
     if (this.stuckMs >= (this.isFinished && unreadBytes === 0 ? LINGER_MS : STUCK_MS_MAX))
@@ -229,11 +233,9 @@ export class ClientConnection implements StreamHandler, Application {
       output.buffer.copyWithin(0, 1, output.length--);
     }
     if (this.isProbing) return;
-    if (output.length > 0) {
-      if (!flushTo(stream, output)) this.isFull = true;
-      if (stream.isLost === true) this.isGone = true;
-    }
-    if (upstream !== null && !this.isGone && !this.isFull) upstream.undeliveredPop = 0;
+    output.flush();
+    if (output.isLost) this.isGone = true;
+    if (upstream !== null && !this.isGone && !output.isFull) upstream.undeliveredPop = 0;
   }
 
   private finish(): void {

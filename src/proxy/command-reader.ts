@@ -2,6 +2,7 @@
  * Moves an application's commands into its upstream connection's queue. It uses the node's parser and passes on only
  * complete commands, so that both count the same commands.
  */
+import { BUFFERS, EMPTY_BYTES, Slab } from '../foundation/base/index.js';
 import { Parsed, RespParser } from '../server/api/index.js';
 import { COMMANDS, findCommandIndex, type Command } from '../shard/kv/index.js';
 import { hasWord, isWord, textOf } from '../shard/protocol/index.js';
@@ -14,6 +15,7 @@ import type { Upstream, UpstreamDeps } from './upstream.js';
 const CHUNK_OVERHEAD_BYTES = 128;
 const LAST_ID = ['$'];
 const NO_SESSION = 'ERR SESSION is not available through quorate proxy, which manages the session itself';
+const slab = new Slab();
 
 export class CommandReader {
   /** Null until the first command. */
@@ -30,6 +32,8 @@ export class CommandReader {
   private readonly chunks: Uint8Array[] = [];
   /** Older chunks, with the oldest last. `shift` would take linear time in a long backlog. */
   private readonly nextChunks: Uint8Array[] = [];
+  /** The pooled chunk that the parser may still be reading. */
+  private parsedChunk: Uint8Array = EMPTY_BYTES;
   /** An XREAD that is waiting for the IDs that replace `$`. */
   private streamRead: { readonly words: Words; readonly timeoutMs: number } | null = null;
 
@@ -42,20 +46,23 @@ export class CommandReader {
   }
 
   get bufferedBytes(): number {
-    return this.backlogBytes + this.parser.heldBytes;
+    return this.backlogBytes + this.parser.heldBytes + this.parsedChunk.length;
   }
 
+  /** Copies the chunk. */
   push(chunk: Uint8Array): void {
     if (this.lastReply !== null) return;
-    this.chunks.push(chunk);
+    this.chunks.push(BUFFERS.hasSize(chunk.length) ? BUFFERS.copy(chunk) : slab.copy(chunk));
     this.backlogBytes += chunk.length + CHUNK_OVERHEAD_BYTES;
   }
 
   /** Discards the remaining input. */
   end(lastReply = bytesOf('')): void {
     this.lastReply ??= lastReply;
-    this.chunks.length = this.nextChunks.length = this.backlogBytes = 0;
+    for (const chunk of [...this.chunks.splice(0), ...this.nextChunks.splice(0)]) BUFFERS.give(chunk);
+    this.backlogBytes = 0;
     this.parser.release();
+    this.setParsedChunk(EMPTY_BYTES);
   }
 
   /** Reads as many commands as the queue takes. If the queue is empty afterward, no complete command is left. */
@@ -72,15 +79,22 @@ export class CommandReader {
       }
       const parsed = parser.next();
       if (parsed === Parsed.more) {
+        if (parser.buffered === 0) this.setParsedChunk(EMPTY_BYTES);
         const chunk = this.takeChunk();
         if (chunk === undefined) return parser.forgetLargeCommand();
         this.backlogBytes -= chunk.length + CHUNK_OVERHEAD_BYTES;
         parser.push(chunk);
+        this.setParsedChunk(chunk);
       } else if (parsed === Parsed.error) this.end(errorFrame(parser.error));
       else if (parsed === Parsed.oversized) this.rejectOversized();
       else if (this.add()) this.deps.counters.commands.inc();
       else return parser.requeue();
     }
+  }
+
+  private setParsedChunk(chunk: Uint8Array): void {
+    if (this.parsedChunk !== EMPTY_BYTES) BUFFERS.give(this.parsedChunk);
+    this.parsedChunk = BUFFERS.hasSize(chunk.length) ? chunk : EMPTY_BYTES;
   }
 
   private takeChunk(): Uint8Array | undefined {
@@ -116,7 +130,7 @@ export class CommandReader {
     if (kind === Kind.exec) this.isInTransaction = false;
     else if (parser.count === 1 && (kind === Kind.multi || kind === Kind.discard))
       this.isInTransaction = kind === Kind.multi;
-    parser.copyCommandTo(upstream.queue.writer);
+    upstream.queue.write(parser);
     if (kind === Kind.script && parser.count > 2) this.addScriptCall(upstream);
     else upstream.queue.add(this.isInTransaction && kind === Kind.pop ? Kind.plain : kind);
     return true;
@@ -140,7 +154,7 @@ export class CommandReader {
     if (wait && command.name === 'xread' && hasWord(parser, wait.endAt, LAST_ID))
       this.streamRead = { words: this.resolveLastIds(upstream, wait.firstAt, wait.endAt), timeoutMs };
     else {
-      parser.copyCommandTo(queue.writer);
+      queue.write(parser);
       queue.add(kind);
       upstream.markBlocking(timeoutMs);
     }
@@ -171,7 +185,7 @@ export class CommandReader {
     if (isAlone && queue.length > 0) return false;
     // The node must reply to everything. This form has the same permission check.
     if (isClientReply(words)) writeCommand(queue.writer, ['client', 'reply', 'on']);
-    else this.parser.copyCommandTo(queue.writer);
+    else queue.write(this.parser);
     queue.add(kind, idAt > 0 ? { words, idAt } : { words });
     if (words[0] === 'script') upstream.useScripts();
     // The reply to a flush would also remove the scripts of later commands.

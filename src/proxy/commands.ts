@@ -1,8 +1,10 @@
 /** What the proxy knows about commands, and the queue of those that have no reply yet. */
-import { assert, ByteWriter } from '../foundation/base/index.js';
+import { assert, BUFFERS, ByteWriter, isLarge } from '../foundation/base/index.js';
+import type { RespParser } from '../server/api/index.js';
 import { COMMANDS } from '../shard/kv/index.js';
 import { isWord, type Arguments } from '../shard/protocol/index.js';
-import { shrink, trim, type Words } from './frames.js';
+import type { Words } from './frames.js';
+import { shrink, trim } from './output.js';
 
 export const Kind = {
   plain: 0,
@@ -120,9 +122,12 @@ export function clientIdAt(words: Words): number {
 
 const COMPACT_BYTES_MIN = 32 * 1024;
 
-/** The commands with the numbers from `received + 1` to `last`, stored back to back. */
+/**
+ * The commands with the numbers from `received + 1` to `last`. Short ones are stored back to back. A long one has its own
+ * buffer, so that it is never moved.
+ */
 export class CommandQueue {
-  /** Append a command here, and then call `add`. */
+  /** Append a command here or with `write`, and then call `add`. */
   readonly writer = new ByteWriter();
   received = 0;
   last = 0;
@@ -131,13 +136,20 @@ export class CommandQueue {
   private readonly ends = [0];
   private readonly kinds: Kind[] = [Kind.plain];
   private readonly details = new Map<number, Details>();
+  private readonly long = new Map<number, Uint8Array>();
+  private longBytes = 0;
 
   get length(): number {
     return this.last - this.received;
   }
 
   get bytes(): number {
-    return this.writer.length - this.endOf(this.received);
+    return this.bufferedBytes - this.endOf(this.received);
+  }
+
+  /** Includes the commands that have their replies, but still take up room. */
+  get bufferedBytes(): number {
+    return this.writer.length + this.longBytes;
   }
 
   get firstKind(): Kind {
@@ -146,6 +158,16 @@ export class CommandQueue {
 
   get firstDetails(): Details | undefined {
     return this.details.size === 0 ? undefined : this.details.get(this.received + 1);
+  }
+
+  /** Appends the parser's command. */
+  write(parser: RespParser): void {
+    const { argumentBytes } = parser;
+    if (!BUFFERS.hasSize(argumentBytes) && !isLarge(argumentBytes)) return parser.copyCommandTo(this.writer);
+    const w = new ByteWriter(0, BUFFERS);
+    parser.copyCommandTo(w);
+    this.long.set(this.last + 1, w.view());
+    this.longBytes += w.length;
   }
 
   add(kind: Kind, details?: Details): void {
@@ -158,7 +180,15 @@ export class CommandQueue {
   /** Copies the commands from `after + 1` to `upTo`. */
   copyTo(w: ByteWriter, after: number, upTo: number): void {
     assert(this.received <= after && after <= upTo && upTo <= this.last, 'a command is not in the queue');
-    w.bytes(this.writer.buffer, this.endOf(after), this.endOf(upTo));
+    let start = this.endOf(after);
+    for (let number = after + 1; this.long.size > 0 && number <= upTo; number++) {
+      const command = this.long.get(number);
+      if (command === undefined) continue;
+      w.bytes(this.writer.buffer, start, this.endOf(number));
+      w.bytes(command);
+      start = this.endOf(number);
+    }
+    w.bytes(this.writer.buffer, start, this.endOf(upTo));
   }
 
   removeFirst(): void {
@@ -166,8 +196,9 @@ export class CommandQueue {
     assert(this.length > 0, 'a reply has no command');
     const start = this.endOf(++this.received);
     if (this.details.size > 0) this.details.delete(this.received);
+    if (this.long.size > 0) this.dropLong(this.received);
     if (this.length > 0) {
-      if (start < COMPACT_BYTES_MIN || start < this.bytes) return;
+      if (start < COMPACT_BYTES_MIN || start < writer.length - start) return;
       writer.buffer.copyWithin(0, start, writer.length);
     }
     for (let to = 1, from = this.received + 1 - this.base; to <= this.length; to++, from++) {
@@ -183,6 +214,19 @@ export class CommandQueue {
     if (!isIdle) return;
     trim(this.writer);
     if (this.length === 0) this.ends.length = this.kinds.length = 1;
+  }
+
+  /** No command may be sent afterward. */
+  close(): void {
+    for (const number of this.long.keys()) this.dropLong(number);
+  }
+
+  private dropLong(number: number): void {
+    const command = this.long.get(number);
+    if (command === undefined) return;
+    this.long.delete(number);
+    this.longBytes -= command.length;
+    BUFFERS.give(command);
   }
 
   private endOf(number: number): number {

@@ -1,17 +1,8 @@
 /** A connection's state as of its last reply, and the commands that restore it on another node. */
 import { ByteWriter } from '../foundation/base/index.js';
 import { Kind, loginOf, optionAt, REJECTED, type CommandQueue } from './commands.js';
-import {
-  bytesOf,
-  contentOf,
-  elementsOf,
-  ERROR,
-  hasText,
-  shrink,
-  trim,
-  writeCommand,
-  type Words,
-} from './frames.js';
+import { bytesOf, contentOf, elementsOf, ERROR, hasText, writeCommand, type Words } from './frames.js';
+import { shrink, trim } from './output.js';
 
 /**
  * Errors that say nothing against the command itself. The commands that depend on it must not run, so such a MULTI

@@ -1,7 +1,6 @@
 /** Finds the boundaries of RESP frames (replies and push messages), and reads and writes the few that the proxy needs. */
 import { decodeLatin1, type ByteWriter } from '../foundation/base/index.js';
 import { writeArray, writeBulkBytes } from '../shard/protocol/index.js';
-import { COPIED_WRITE_BYTES, type ByteStream } from '../foundation/ports/index.js';
 
 export const ERROR = 45;
 export const PUSH = 62;
@@ -33,6 +32,11 @@ export class FrameScanner {
   /** The shape of the value whose first line is being read. It is `invalid` between values. */
   private shape: number = Shape.invalid;
   private count = 0;
+
+  /** The incomplete frame has at least this many more bytes. */
+  get missingBytes(): number {
+    return this.bytesToSkip;
+  }
 
   /** Continues the current frame at `start`. Returns its end, `INCOMPLETE` or `MALFORMED`. */
   scan(bytes: Uint8Array, start: number): number {
@@ -117,27 +121,4 @@ export function bytesOf(text: string): Uint8Array {
 
 export function errorFrame(text: string): Uint8Array {
   return bytesOf(`-${text.replace(/[\r\n]/g, ' ')}\r\n`);
-}
-
-const IDLE_BYTES_MAX = 4096;
-const REUSED_BYTES_MAX = 256 * 1024;
-
-/** Releases the memory of an empty writer that has grown. */
-export function trim(w: ByteWriter): void {
-  if (w.length === 0 && w.buffer.length > IDLE_BYTES_MAX) w.buffer = new Uint8Array(256);
-}
-
-/** Releases most of a large buffer that is mostly unused. A busy connection's writers may never be empty. */
-export function shrink(w: ByteWriter): void {
-  if (w.buffer.length > Math.max(REUSED_BYTES_MAX, 4 * w.length))
-    w.buffer = w.buffer.slice(0, w.length + IDLE_BYTES_MAX);
-}
-
-/** Empties the writer into the stream. Returns false if the stream is full. */
-export function flushTo(stream: ByteStream, w: ByteWriter): boolean {
-  const bytes = w.view();
-  w.reset();
-  // The stream keeps the bytes of a long write, so the writer needs a new buffer.
-  if (bytes.length >= COPIED_WRITE_BYTES) trim(w);
-  return stream.write(bytes);
 }

@@ -1,8 +1,9 @@
 /** One connection to a node. It batches what is written, and divides what arrives into frames. */
-import { ByteWriter } from '../foundation/base/index.js';
+import { BUFFERS, ByteWriter, POOLED_BYTES_MAX } from '../foundation/base/index.js';
 import type { ByteStream, ConnectStream, OutgoingStreamHandler } from '../foundation/ports/index.js';
-import { flushTo, FrameScanner, INCOMPLETE, MALFORMED, trim, writeCommand, type Words } from './frames.js';
+import { FrameScanner, INCOMPLETE, MALFORMED, writeCommand, type Words } from './frames.js';
 import { TICK_MS } from './options.js';
+import { Output, release, trim } from './output.js';
 
 export const NOT_RESP =
   "it doesn't speak the Redis protocol; use a node's Redis port (7379 by default), not its gRPC or HTTP port";
@@ -19,7 +20,7 @@ export interface LinkListener {
 }
 
 export class Link implements OutgoingStreamHandler {
-  readonly output = new ByteWriter();
+  readonly output: Output;
   /** How long nothing has arrived. The owner resets it while it expects nothing. */
   silentMs = 0;
   ageMs = 0;
@@ -28,7 +29,8 @@ export class Link implements OutgoingStreamHandler {
   isClosed = false;
   private readonly stream: ByteStream;
   private readonly scanner = new FrameScanner();
-  private readonly held = new ByteWriter();
+  /** The start of an incomplete frame. */
+  private readonly held = new ByteWriter(0, BUFFERS);
   private isStreaming = false;
 
   constructor(
@@ -37,6 +39,7 @@ export class Link implements OutgoingStreamHandler {
     private readonly listener: LinkListener,
   ) {
     this.stream = connect(address, this);
+    this.output = new Output(this.stream);
   }
 
   get bufferedBytes(): number {
@@ -48,7 +51,8 @@ export class Link implements OutgoingStreamHandler {
   }
 
   flush(): void {
-    if (this.output.length > 0) flushTo(this.stream, this.output);
+    if (this.isClosed) release(this.output);
+    else this.output.flush();
   }
 
   setPaused(isPaused: boolean): void {
@@ -74,12 +78,20 @@ export class Link implements OutgoingStreamHandler {
   end(): void {
     this.isClosed = true;
     this.setPaused(false);
-    this.halfClose();
+    this.output.flush();
+    this.stream.end();
+    this.releaseBuffers();
   }
 
   destroy(): void {
     this.isClosed = true;
+    this.releaseBuffers();
     this.stream.destroy();
+  }
+
+  private releaseBuffers(): void {
+    release(this.output);
+    release(this.held);
   }
 
   onData(bytes: Uint8Array): void {
@@ -95,15 +107,26 @@ export class Link implements OutgoingStreamHandler {
         this.isStreaming = !isComplete;
         listener.onRest?.(bytes, at, end, isComplete);
       } else if (isComplete && held.length === 0) listener.onFrame(bytes, at, end);
-      else {
-        held.bytes(bytes, at, end);
-        if (isComplete) listener.onFrame(held.buffer, 0, held.length);
-        else this.isStreaming = listener.takeStart?.(held.buffer, held.length) === true;
-        if (isComplete || this.isStreaming) held.reset();
-      }
+      else this.addPart(bytes, at, end, isComplete);
       at = end;
     }
     if (!this.isClosed) listener.advance?.();
+  }
+
+  private addPart(bytes: Uint8Array, start: number, end: number, isLast: boolean): void {
+    const { listener, held } = this;
+    // Growing with each part would copy the earlier ones again.
+    held.reserve(Math.min(end - start + this.scanner.missingBytes, POOLED_BYTES_MAX - held.length));
+    held.bytes(bytes, start, end);
+    const { buffer, length } = held;
+    // The listener may close the link while it reads the frame.
+    BUFFERS.hold(buffer);
+    if (isLast) listener.onFrame(buffer, 0, length);
+    else this.isStreaming = listener.takeStart?.(buffer, length) === true;
+    BUFFERS.give(buffer);
+    if (!isLast && !this.isStreaming) return;
+    held.reset();
+    if (BUFFERS.hasSize(buffer.length)) release(held);
   }
 
   onDrain(): void {

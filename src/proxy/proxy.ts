@@ -1,4 +1,5 @@
 /** The proxy as a whole: its clients, the memory limit, metrics and shutdown. */
+import { BUFFERS } from '../foundation/base/index.js';
 import { TOO_MANY_CLIENTS } from '../server/api/index.js';
 import type { ByteStream, StreamHandler } from '../foundation/ports/index.js';
 import { ClientConnection, type ClientHost } from './client-connection.js';
@@ -165,6 +166,7 @@ export class RespProxy implements ClientHost {
     this.ender.tick();
     this.scripts.tick();
     for (const client of this.nodes.takeChange() ? this.clients : this.active) client.tick();
+    if (this.active.size === 0 && BUFFERS.keptBytes > 0) BUFFERS.clear();
     if (this.nodes.isListingDue && !this.wasListingDue) this.offerListing();
     this.wasListingDue = this.nodes.isListingDue;
     this.ports.timers.after(TICK_MS, () => this.tick());

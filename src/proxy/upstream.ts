@@ -220,7 +220,7 @@ export class Upstream implements LinkListener, StateListener {
   }
 
   get bufferedBytes(): number {
-    return this.queue.writer.length + this.state.bytes + (this.link?.bufferedBytes ?? 0);
+    return this.queue.bufferedBytes + this.state.bytes + (this.link?.bufferedBytes ?? 0);
   }
 
   /** The highest number of a command that may have run. */
@@ -355,6 +355,7 @@ export class Upstream implements LinkListener, StateListener {
     this.forgetLink();
     this.enter('closed');
     this.application = null;
+    this.queue.close();
     this.cancelRetry?.();
     this.forgetIds();
     this.setRedirectTarget(null);

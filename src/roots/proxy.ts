@@ -17,12 +17,14 @@ import {
   systemTimers,
   watchCertificates,
 } from '../adapters/index.js';
-import { InputBudget, MetricsRegistry } from '../foundation/base/index.js';
+import { BUFFERS, InputBudget, MetricsRegistry } from '../foundation/base/index.js';
 import type { ProxyRequest } from '../cli/index.js';
 import type { ByteStream, HttpResponse, StreamHandler } from '../foundation/ports/index.js';
 import { PROXY_DEFAULTS, RespProxy } from '../proxy/index.js';
 import { isHiddenInContainer } from '../foundation/settings/index.js';
 
+/** The share of `bufferBytesMax` that may be kept for reuse. */
+const POOL_SHARE = 1 / 16;
 const HTTP_CONNECTIONS_MAX = 64;
 const HTTP_BYTES_MAX = 4 * 1024 * 1024;
 
@@ -51,6 +53,7 @@ export async function runProxy(request: ProxyRequest): Promise<string> {
       },
       { ...PROXY_DEFAULTS, ...request.options },
     );
+    BUFFERS.keptBytesMax = POOL_SHARE * proxy.options.bufferBytesMax;
     const stopRequest = new Promise<string>((resolve) =>
       onStopRequest(false, () => void certificates?.reload(), resolve),
     );
