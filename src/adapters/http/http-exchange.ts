@@ -6,7 +6,9 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import {
+  BUFFERS,
   ByteWriter,
+  holdBytes,
   noteAllocation,
   SMALL_INPUT_BYTES,
   WRITE_GRACE_MS,
@@ -102,12 +104,13 @@ export class HttpExchange implements HttpRequest {
     }
     // Copy the chunks instead of keeping them. A client may send one byte per chunk, and each chunk object uses
     // hundreds of bytes of memory.
-    const body = new ByteWriter();
+    const body = new ByteWriter(0, BUFFERS);
     const finish = (outcome: Parameters<typeof done>[0]): void => {
       request.off('data', onData).off('end', onEnd).off('close', sender.rejectInput).resume();
       input.release(sender);
       holder.bodyBytes = 0;
       done(outcome);
+      BUFFERS.give(body.buffer);
     };
     const sender = {
       receivedBytes: 0,
@@ -142,12 +145,17 @@ export class HttpExchange implements HttpRequest {
     if (onWritten !== undefined) this.reportWrite(onWritten);
     // Discard the rest of the body, because many clients don't read the response until they have sent everything.
     request.resume();
-    const bytes = typeof body === 'string' ? Buffer.from(body, 'utf8') : body;
+    let bytes = typeof body === 'string' ? Buffer.from(body, 'utf8') : body;
     noteAllocation(bytes.length);
     const hasBody = status !== 204 && status !== 304;
     const content = hasBody ? { 'content-type': contentType, 'content-length': bytes.length } : {};
     response.writeHead(status, { ...HEADERS, ...content, ...headers });
     if (!hasBody || this.method === 'HEAD') return void response.end();
+    if (typeof body !== 'string') {
+      bytes = holdBytes(body);
+      // Unlike the callback of `end`, this event also follows if the client leaves first.
+      response.once('close', () => BUFFERS.give(bytes));
+    }
     const { socket } = request;
     if (this.deps.output.takeKeep()) {
       // The socket times out only if the client reads nothing.

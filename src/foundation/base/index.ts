@@ -19,6 +19,7 @@ export * from './errors/index.js';
 export * from './gather.js';
 export * from './time-source.js';
 export * from './glob.js';
+export * from './held-bytes.js';
 export * from './large-buffers.js';
 export type * from './limit-hit.js';
 export * from './recent-activity.js';

@@ -113,7 +113,10 @@ export interface HttpRequest {
   header(name: string): string;
   /** Sets a header on whichever response is eventually sent. */
   setResponseHeader(name: string, value: string): void;
-  /** Reads the body. If the body is too large, too slow or incomplete, `done` receives an error code instead. */
+  /**
+   * Reads the body, which no longer changes, and is lent to `done`. If it is too large, too slow or incomplete, `done`
+   * receives an error code instead.
+   */
   readBody(bytesMax: number, done: (body: Uint8Array | 'TOO_LARGE' | 'OVERLOADED') => void): void;
   /** Starts a streaming response with status 200. Any other response is ignored from then on. */
   openStream(contentType: string, handler: Omit<StreamHandler, 'onData'>): HttpStream;
@@ -133,6 +136,7 @@ export interface HttpStream {
 export interface HttpResponse {
   readonly status: number;
   readonly contentType: string;
+  /** Bytes must no longer change, and are lent for the call of `reply`. */
   readonly body: string | Uint8Array;
   /** Additional headers, with lowercase names. */
   readonly headers?: Readonly<Record<string, string>>;

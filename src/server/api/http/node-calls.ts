@@ -4,7 +4,13 @@
  * it does for other protocols. A promise would catch the exception and make it look like an ordinary failed request.
  */
 import type { Action } from '../../access/index.js';
-import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../../foundation/base/index.js';
+import {
+  copyBytes,
+  EMPTY_BYTES,
+  QuorateError,
+  reasonFromNumber,
+  type HeldBytes,
+} from '../../../foundation/base/index.js';
 import {
   decodeMapMessage,
   OperationKind,
@@ -130,9 +136,13 @@ export async function* runCall(caller: Caller, operation: Uint8Array): AsyncGene
 
 /**
  * Runs the writer's operations, and returns their results by ID. Once the values total `limits.outputBytesMax`, further
- * reads fail with `TOO_LARGE`.
+ * reads fail with `TOO_LARGE`. The values are copies, unless they are added to `held`.
  */
-export function runOperations(caller: Caller, writer: PipelineRequestWriter): Promise<OperationResult[]> {
+export function runOperations(
+  caller: Caller,
+  writer: PipelineRequestWriter,
+  held?: HeldBytes,
+): Promise<OperationResult[]> {
   const results: OperationResult[] = [];
   let missing = writer.count;
   let bytesLeft = caller.deps.limits.outputBytesMax;
@@ -147,7 +157,8 @@ export function runOperations(caller: Caller, writer: PipelineRequestWriter): Pr
       return { ...result, error: new QuorateError('TOO_LARGE', message) };
     }
     bytesLeft -= valueEnd - valueStart;
-    return { ...result, error: null, value: copyBytes(bytes, valueStart, valueEnd) };
+    const value = held?.add(bytes.subarray(valueStart, valueEnd)) ?? copyBytes(bytes, valueStart, valueEnd);
+    return { ...result, error: null, value };
   };
   if (missing === 0) return Promise.resolve(results);
   return new Promise((resolve, reject) => {

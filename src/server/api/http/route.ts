@@ -1,6 +1,7 @@
 /** A route of the HTTP API. Its zod schemas both validate requests and generate the OpenAPI document. */
 import * as z from 'zod';
 
+import type { HeldBytes } from '../../../foundation/base/index.js';
 import type { JsonSchema } from '../../../foundation/base/protobuf/index.js';
 import type { HttpRequest, HttpResponse, Span } from '../../../foundation/ports/index.js';
 import { fromBase64 } from './bytes-text.js';
@@ -50,6 +51,8 @@ export interface RouteCall<Query = unknown, Body = unknown> {
   readonly key: Uint8Array;
   readonly query: Query;
   readonly body: Body;
+  /** Keeps the body and a value that was read, until the listener has the response. */
+  readonly held: HeldBytes;
   /** Resolves in a later event loop turn. A route awaits it between the steps of long-running work. */
   readonly nextTurn: () => Promise<void>;
 }

@@ -7,7 +7,12 @@
  * 4. Validate the query and the body against the route's schemas.
  * 5. Run the route. It calls the same handlers as gRPC, which check permissions and quotas.
  */
-import { EMPTY_BYTES, HTTP_SMALL_BODY_BYTES_MAX, QuorateError } from '../../../foundation/base/index.js';
+import {
+  EMPTY_BYTES,
+  HeldBytes,
+  HTTP_SMALL_BODY_BYTES_MAX,
+  QuorateError,
+} from '../../../foundation/base/index.js';
 import {
   NO_TRACE,
   type HttpListeners,
@@ -68,9 +73,14 @@ export class HttpApi {
   serve(request: HttpRequest, reply: (response: HttpResponse) => void): void {
     const correlationId = this.deps.correlationIdOf(request.header('traceparent'));
     request.setResponseHeader('quorate-correlation-id', correlationId);
-    this.respond(request, correlationId).then(
-      (response) => void (response !== null && reply(response)),
+    const held = new HeldBytes();
+    this.respond(request, correlationId, held).then(
+      (response) => {
+        if (response !== null) reply(response);
+        held.release();
+      },
       (error: unknown) => {
+        held.release();
         if (QuorateError.is(error)) return reply(failureResponseTo(request, error));
         this.deps.logger.error('an HTTP API request failed', { correlationId, error: String(error) });
         reply(
@@ -83,7 +93,11 @@ export class HttpApi {
     );
   }
 
-  private async respond(request: HttpRequest, correlationId: string): Promise<HttpResponse | null> {
+  private async respond(
+    request: HttpRequest,
+    correlationId: string,
+    held: HeldBytes,
+  ): Promise<HttpResponse | null> {
     const { deps } = this;
     const { path } = request;
     rejectFor(clientRejection(request, deps.exposure));
@@ -119,7 +133,7 @@ export class HttpApi {
     rejectFor(hostRejection(request, session.login, deps.exposure));
     const begun = this.begin(route, request, correlationId);
     try {
-      const response = await this.run(route, request, session, begun.span);
+      const response = await this.run(route, request, session, begun.span, held);
       begun.end(null);
       return response;
     } catch (error) {
@@ -165,6 +179,7 @@ export class HttpApi {
     request: HttpRequest,
     session: ApiSession,
     span: Span | null,
+    held: HeldBytes,
   ): Promise<HttpResponse | null> {
     const { deps } = this;
     const query = readQuery(route.query ?? (this.noQuery ??= object({})), request.query);
@@ -172,8 +187,8 @@ export class HttpApi {
     // A route that has ETags checks the conditions itself. Any other must not run as if there were none.
     const unmet = route.headers?.['If-Match'] ? null : new Preconditions(request).unmet('this path', '');
     if (unmet !== null) return unmet;
-    const body = await this.bodyOf(route, request);
-    return route.serve({ deps, request, session, span, key, query, body, nextTurn: this.nextTurn });
+    const body = await this.bodyOf(route, request, held);
+    return route.serve({ deps, request, session, span, key, query, body, held, nextTurn: this.nextTurn });
   }
 
   private logIn(request: HttpRequest, correlationId: string): Promise<ApiSession> {
@@ -186,18 +201,18 @@ export class HttpApi {
     );
   }
 
-  private async bodyOf(route: Route, request: HttpRequest): Promise<object> {
+  private async bodyOf(route: Route, request: HttpRequest, held: HeldBytes): Promise<object> {
     const { limits } = this.deps;
     if (route.body === undefined) return {};
     checkIsPlain(request);
-    if (route.body === 'bytes') return readBody(request, limits.valueBytesMax, 'limits.valueBytesMax');
+    if (route.body === 'bytes') return readBody(request, held, limits.valueBytesMax, 'limits.valueBytesMax');
     // Requiring JSON protects against cross-site requests. An HTML form can't send this content type, and a
     // cross-origin script would need a CORS preflight.
     if (!/^application\/json\s*(;|$)/i.test(request.header('content-type')))
       throw invalidArgument('expected the header Content-Type: application/json');
     const bytes = await (route.id === 'batch' || route.id === 'call'
-      ? readBody(request, limits.grpcMessageBytesMax, 'limits.grpcMessageBytesMax')
-      : readBody(request, HTTP_SMALL_BODY_BYTES_MAX, "this route's limit"));
+      ? readBody(request, held, limits.grpcMessageBytesMax, 'limits.grpcMessageBytesMax')
+      : readBody(request, held, HTTP_SMALL_BODY_BYTES_MAX, "this route's limit"));
     return bytes.length <= HTTP_SMALL_BODY_BYTES_MAX
       ? readJson(route.body, bytes)
       : readLargeJson(route.body, bytes, this.nextTurn);
@@ -235,7 +250,12 @@ function keyOf(route: Route, path: string, { keyEncoding }: { readonly keyEncodi
   return key;
 }
 
-function readBody(request: HttpRequest, bytesMax: number, limit: string): Promise<Uint8Array> {
+function readBody(
+  request: HttpRequest,
+  held: HeldBytes,
+  bytesMax: number,
+  limit: string,
+): Promise<Uint8Array> {
   return new Promise((resolve, reject) =>
     request.readBody(bytesMax, (body) => {
       if (body === 'TOO_LARGE')
@@ -247,7 +267,7 @@ function readBody(request: HttpRequest, bytesMax: number, limit: string): Promis
             'the client sent the body too slowly while the node was low on memory for incoming requests',
           ),
         );
-      else resolve(body);
+      else resolve(held.add(body));
     }),
   );
 }

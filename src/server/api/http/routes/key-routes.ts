@@ -1,7 +1,7 @@
 /** Routes for many keys: scans and batches. */
 import type * as z from 'zod';
 
-import { EMPTY_BYTES, QuorateError, SLOT_COUNT } from '../../../../foundation/base/index.js';
+import { EMPTY_BYTES, QuorateError, type HeldBytes, SLOT_COUNT } from '../../../../foundation/base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
@@ -52,11 +52,12 @@ const keyFields = () => ({
 export async function runOne(
   caller: Caller,
   write: (writer: PipelineRequestWriter) => void,
+  held?: HeldBytes,
 ): Promise<OperationResult> {
   const writer = new PipelineRequestWriter();
   writer.begin({});
   write(writer);
-  const result = (await runOperations(caller, writer))[0] as OperationResult;
+  const result = (await runOperations(caller, writer, held))[0] as OperationResult;
   if (result.error !== null) throw result.error;
   return result;
 }

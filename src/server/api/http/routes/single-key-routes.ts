@@ -143,7 +143,7 @@ export const singleKeyRoutes = (): readonly Route[] => [
 /** Reads the value. For HEAD, it reads only the value's length, and leaves `value` empty. */
 async function readKey(call: RouteCall): Promise<OperationResult & { readonly length: number }> {
   const isHead = call.request.method === 'HEAD';
-  const result = await runOne(call, (w) => w.get(0, call.key, true, isHead));
+  const result = await runOne(call, (w) => w.get(0, call.key, true, isHead), call.held);
   if (!isHead || !result.found) return { ...result, length: result.value.length };
   const { type, bytes } = KEY_INFO.decode(result.value);
   if (type !== 'string') throw new QuorateError('WRONG_TYPE', `the key holds a ${type}`);
