@@ -2,7 +2,7 @@
  * Byte streams over `node:net` for RESP connections, both incoming and outgoing. This file also has the fast socket I/O
  * that these streams and the peer links use.
  */
-import { BUFFERS, noteAllocation, Slab } from '../../foundation/base/index.js';
+import { BUFFERS, noteAllocation } from '../../foundation/base/index.js';
 import fs from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import {
@@ -92,7 +92,7 @@ class TcpStream implements ByteStream {
 
   attach(handler: StreamHandler): void {
     const { socket } = this;
-    readDirectly(socket, (bytes, isBorrowed) => handler.onData(isBorrowed ? slab.copy(bytes) : bytes));
+    readDirectly(socket, (bytes) => handler.onData(bytes));
     socket.on('drain', () => handler.onDrain());
     // A client that has half-closed its connection (`printf … | nc`) still gets its pending replies.
     socket.on('end', () => {
@@ -152,12 +152,6 @@ class TcpStream implements ByteStream {
   }
 }
 
-/**
- * Allocates copies of received data from shared buffers (slabs). Each connection may keep one copy alive, which keeps
- * that copy's whole slab in memory.
- */
-const slab = new Slab();
-
 // Reads and writes a TCP socket without going through Node's stream classes. For each read, Node allocates 64 KiB and
 // then shrinks the buffer, and for each write it creates a request object and a callback. With one small command at a
 // time, that costs as much as the command itself.
@@ -197,17 +191,16 @@ function handleOf(socket: Socket): TcpHandle | null {
   return isKnown && !('encrypted' in socket) ? (handle as TcpHandle) : null;
 }
 
-/** `isBorrowed` means that the bytes are in the shared buffer, which the next read from any socket overwrites. */
-type OnData = (bytes: Uint8Array, isBorrowed: boolean) => void;
+type OnData = (bytes: Uint8Array) => void;
 
 /**
- * Calls `onData` with the data that the socket receives, in order, unless the socket is paused. The bytes may be valid
- * only during the call (see `isBorrowed`).
+ * Calls `onData` with the data that the socket receives, in order, unless the socket is paused. The bytes are valid
+ * only during the call.
  */
 export function readDirectly(socket: Socket, onData: OnData): void {
   socket.on('data', (bytes: Buffer) => {
     noteAllocation(bytes.length);
-    onData(plainBytes(bytes), false);
+    onData(plainBytes(bytes));
   });
   if (socket.connecting) socket.once('connect', () => takeOverReads(socket, onData));
   else takeOverReads(socket, onData);
@@ -227,7 +220,7 @@ function takeOverReads(socket: Socket, onData: OnData): void {
     noteAllocation(length);
     const bytes =
       length < shortViews.length ? (shortViews[length] as Uint8Array) : received.subarray(0, length);
-    if (socket.readableFlowing === true && socket.readableLength === 0) onData(bytes, true);
+    if (socket.readableFlowing === true && socket.readableLength === 0) onData(bytes);
     else if (!socket.push(Buffer.from(bytes))) {
       // The stream's buffer is full. It resumes reading on its own.
       handle.reading = false;

@@ -44,7 +44,7 @@ export interface ClientHolder {
 export interface StreamHandler {
   /** Present if the server may disconnect this client near its memory limit. */
   readonly holder?: ClientHolder;
-  /** The handler takes ownership of the bytes, and the stream never modifies them again. */
+  /** The bytes are valid only during the call. */
   onData(bytes: Uint8Array): void;
   onDrain(): void;
   /** The peer has finished sending. It may still be reading, or it may be gone. */

@@ -80,7 +80,11 @@ export class SimNetwork implements SimWire {
 
   /** Listeners for client streams (RESP). */
   streams(owner: Owner): StreamListeners {
-    return this.streamWorld.listeners(owner);
+    const listeners = this.streamWorld.listeners(owner);
+    return {
+      listen: (address, accept, done) =>
+        listeners.listen(address, (stream) => lendingInput(accept(stream)), done),
+    };
   }
 
   /**
@@ -247,4 +251,14 @@ export class SimNetwork implements SimWire {
     this.counters.partitions++;
     this.peerWorld.onCut();
   }
+}
+
+/** Overwrites each chunk once the handler has seen it, as the next read from a real socket does. */
+function lendingInput(handler: StreamHandler): StreamHandler {
+  const onData = handler.onData.bind(handler);
+  handler.onData = (bytes) => {
+    onData(bytes);
+    bytes.fill(0xdb);
+  };
+  return handler;
 }

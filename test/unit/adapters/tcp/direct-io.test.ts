@@ -26,10 +26,11 @@ it('this version of Node has the handle that direct reads and writes need', asyn
   skipWithout('file descriptors for sockets', context);
   const { accepted, opened } = await socketPair();
   const read = new Promise((resolve) =>
-    readDirectly(accepted, (bytes, isBorrowed) => resolve([[...bytes], isBorrowed])),
+    readDirectly(accepted, (bytes) => resolve([[...bytes], bytes.buffer.byteLength])),
   );
   expect(new DirectWriter(opened).write(Uint8Array.of(1, 2, 3), 2)).toBe(2);
-  expect(await read).toEqual([[1, 2], true]);
+  // Node's own reads have buffers of the exact size.
+  expect(await read).toEqual([[1, 2], 64 * 1024]);
 });
 
 it('all bytes come in order and before the end, although the reader pauses and the writer finds the socket full', async () => {

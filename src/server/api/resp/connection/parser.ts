@@ -1,6 +1,6 @@
 /**
- * Incrementally parses commands from a client's bytes. A command's arguments are positions in those bytes, which are
- * copied only if the command spans multiple chunks.
+ * Incrementally parses commands from a client's bytes. A command's arguments are positions in the parser's copy of
+ * those bytes.
  *
  *   bytes:   [ done ... | base: command being read ... | position: next byte to parse ... | filled )
  *
@@ -13,7 +13,14 @@
  * - A well-formed command that exceeds a limit doesn't close the connection, because unrelated requests may be
  *   sharing it. The command's bytes are discarded as they arrive.
  */
-import { assert, ByteWriter, copyBytes, noteAllocation } from '../../../../foundation/base/index.js';
+import {
+  assert,
+  BUFFERS,
+  ByteWriter,
+  copyBytes,
+  noteAllocation,
+  Slab,
+} from '../../../../foundation/base/index.js';
 import { ARGUMENTS_MAX, parseInteger, type Arguments } from '../../../../shard/protocol/index.js';
 import { argumentBytesMaxOf } from '../../command-checks.js';
 import {
@@ -52,9 +59,11 @@ const NEXT_INPUT_BYTES = 4 * LINE_BYTES_MAX;
 /** An idle connection keeps the bytes around its last command only up to this size. */
 const LAST_COMMAND_BYTES_KEPT_MAX = 2048;
 const NO_BYTES = new Uint8Array(0);
+/** For short chunks. Each connection may keep one copy alive, which keeps that copy's whole slab in memory. */
+const slab = new Slab();
 
 export class RespParser implements Arguments, WordSink {
-  /** The bytes that contain the current command's arguments. */
+  /** The bytes that contain the current command's arguments. They have a hold of their own, so they outlast `buffer`. */
   bytes: Uint8Array = NO_BYTES;
   count = 0;
   /** The error text after `next` returns `error`, without the leading '-'. */
@@ -62,8 +71,9 @@ export class RespParser implements Arguments, WordSink {
   /** The error text after `next` returns `oversized`. The command's name is then its only argument. */
   excess = '';
 
+  private holdsBytes = false;
   private buffer: Uint8Array = NO_BYTES;
-  /** Whether the parser allocated `buffer` and may write to it. A caller's chunk must not be modified. */
+  /** Whether the parser may write to `buffer`. Otherwise it is a short chunk in the slab. */
   private owned = false;
   /**
    * The start of the command that is being read. The offsets in `positions` are relative to this, so they stay valid
@@ -144,14 +154,13 @@ export class RespParser implements Arguments, WordSink {
     return this.origin + (this.positions[2 * index + 1] as number);
   }
 
-  /** Adds a chunk, which must not be modified afterward. */
+  /** Adds a copy of the chunk. */
   push(chunk: Uint8Array): void {
     if (this.missing === 0) this.base = this.position;
     const rest = this.filled - this.base;
     if (this.owned || rest > 0) this.lastCount = 0;
-    if (rest === 0) {
-      this.buffer = chunk;
-      this.owned = false;
+    if (rest === 0 && !BUFFERS.hasSize(chunk.length)) {
+      this.replaceBuffer(slab.copy(chunk), false);
       this.base = this.position = this.searched = 0;
       this.filled = chunk.length;
       return;
@@ -195,7 +204,7 @@ export class RespParser implements Arguments, WordSink {
       }
       const read = this.skippedName === null ? this.readArguments() : this.skipArguments(this.skippedName);
       if (read === Parsed.command) {
-        this.bytes = this.buffer;
+        this.setBytes(this.buffer);
         this.origin = this.base;
         this.lastCount = this.count;
       }
@@ -206,7 +215,7 @@ export class RespParser implements Arguments, WordSink {
   /** Call this once the last command has its reply, so that an idle connection doesn't keep a large command. */
   forgetLargeCommand(): void {
     if (this.bytes.length <= LAST_COMMAND_BYTES_KEPT_MAX || this.bytes === this.buffer) return;
-    this.bytes = NO_BYTES;
+    this.setBytes(NO_BYTES);
     this.lastCount = 0;
   }
 
@@ -224,7 +233,8 @@ export class RespParser implements Arguments, WordSink {
 
   /** Releases all memory when the connection closes. */
   release(): void {
-    this.buffer = this.bytes = NO_BYTES;
+    this.replaceBuffer(NO_BYTES, false);
+    this.setBytes(NO_BYTES);
     this.base = this.position = this.filled = 0;
     this.missing = this.count = this.lastCount = 0;
     this.positions = new Int32Array(0);
@@ -339,7 +349,7 @@ export class RespParser implements Arguments, WordSink {
       this.missing--;
     }
     this.skippedName = null;
-    this.bytes = name;
+    this.setBytes(name);
     this.origin = this.count = 0;
     this.addArgument(0, name.length);
     return Parsed.oversized;
@@ -356,7 +366,7 @@ export class RespParser implements Arguments, WordSink {
       return this.fail('unbalanced quotes in request');
     }
     this.position = lf + 1;
-    this.bytes = this.inline.buffer;
+    this.setBytes(this.inline.buffer);
     this.origin = 0;
     return Parsed.command;
   }
@@ -397,28 +407,28 @@ export class RespParser implements Arguments, WordSink {
 
   /** Once all bytes have been parsed, drops the chunk and any buffers that have grown large. */
   private dropConsumed(): void {
-    if (!this.owned || this.buffer.length > IDLE_BUFFER_BYTES_MAX) {
-      this.buffer = NO_BYTES;
-      this.owned = false;
-    }
+    const { length } = this.buffer;
+    if (!this.owned || length > IDLE_BUFFER_BYTES_MAX || BUFFERS.hasSize(length))
+      this.replaceBuffer(NO_BYTES, false);
     this.base = this.position = this.searched = this.filled = 0;
     if (this.inline && this.inline.buffer.length > IDLE_BUFFER_BYTES_MAX) this.inline = null;
   }
 
   /**
-   * Copies a short remainder out of a long chunk, which would otherwise stay in memory until a slow client has sent the
+   * Copies a short remainder out of a longer buffer, which would otherwise stay in memory until a slow client has sent the
    * whole command. This happens at most once per chunk.
    */
   private keepRest(): void {
     const rest = this.filled - this.base;
-    if (this.owned || rest > this.buffer.length / 2) return;
-    this.moveTo(new Uint8Array(roundUp(rest)), rest);
+    const { length } = this.buffer;
+    if (this.base === 0 || roundUp(rest) >= length || (this.owned && !BUFFERS.hasSize(length))) return;
+    this.moveTo(bufferFor(roundUp(rest)), rest);
   }
 
   /** Moves the incomplete command to the start of a parser-owned buffer with space for `more` bytes. */
   private makeRoom(rest: number, more: number): void {
     const fits = this.owned && rest + more <= this.buffer.length;
-    this.moveTo(fits ? this.buffer : new Uint8Array(this.capacityFor(rest + more)), rest);
+    this.moveTo(fits ? this.buffer : bufferFor(this.capacityFor(rest + more)), rest);
   }
 
   /**
@@ -458,14 +468,33 @@ export class RespParser implements Arguments, WordSink {
       noteAllocation(rest);
       target.set(this.buffer.subarray(this.base, this.filled));
       this.filledMax = rest;
+      this.replaceBuffer(target, true);
     }
-    this.buffer = target;
-    this.owned = true;
     this.position -= this.base;
     this.searched -= this.base;
     this.base = 0;
     this.filled = rest;
   }
+
+  private replaceBuffer(buffer: Uint8Array, owned: boolean): void {
+    if (this.owned) BUFFERS.give(this.buffer);
+    this.buffer = buffer;
+    this.owned = owned;
+  }
+
+  private setBytes(bytes: Uint8Array): void {
+    if (bytes === this.bytes) return;
+    const isHeld = this.owned && bytes === this.buffer;
+    if (isHeld) BUFFERS.hold(bytes);
+    if (this.holdsBytes) BUFFERS.give(this.bytes);
+    this.holdsBytes = isHeld;
+    this.bytes = bytes;
+  }
+}
+
+/** A buffer that is too large for the pool counts as allocated only when it is written. */
+function bufferFor(bytes: number): Uint8Array {
+  return BUFFERS.hasSize(bytes) ? BUFFERS.take(bytes) : new Uint8Array(bytes);
 }
 
 /** Rounds up to a power of two, so that a command that arrives in many small chunks is copied only a few times. */

@@ -2,6 +2,8 @@
  * The parsed commands depend only on the bytes. Every sample is parsed whole, byte by byte, and split at every
  * position.
  */
+import '../../../../../support/checked-buffers.js';
+import { BUFFERS } from '../../../../../../src/foundation/base/index.js';
 import { describe, expect, it, vi } from 'vitest';
 import { DUMP_OVERHEAD_BYTES } from '../../../../../../src/server/api/command-checks.js';
 import {
@@ -156,12 +158,46 @@ describe('memory', () => {
     const chunk = new Uint8Array(Buffer.from(multibulk('SET', 'k', 'v'.repeat(60_000)) + '*1\r\n$4\r\nPI'));
     parser.push(chunk);
     expect(parser.next()).toBe(Parsed.command);
-    expect(parser.bytes.buffer).toBe(chunk.buffer); // a whole command is not copied
     expect(parser.next()).toBe(Parsed.more);
+    expect(parser.heldBytes).toBeLessThan(1024);
     parser.push(new Uint8Array(Buffer.from('NG\r\n')));
     expect(parser.next()).toBe(Parsed.command);
     expect(wordsOf(parser)).toEqual(['PING']);
     expect(parser.bytes.buffer.byteLength).toBeLessThan(1024);
+  });
+
+  it.each([100, 20_000, 64 * 1024])(
+    'chunks of %i bytes are only borrowed, and all buffers go back',
+    (chunkBytes) => {
+      const owned = BUFFERS.ownedCount;
+      const values = [30_000, 5, 300_000, 9000].map((length, i) => String(i).repeat(length));
+      const input = Buffer.from(values.map((value) => multibulk('SET', 'k', value)).join(''));
+      const parser = new RespParser(LIMITS);
+      const found: string[][] = [];
+      for (let at = 0; at < input.length; at += chunkBytes) {
+        const chunk = new Uint8Array(input.subarray(at, at + chunkBytes));
+        parser.push(chunk);
+        chunk.fill(0);
+        while (parser.next() === Parsed.command) found.push(wordsOf(parser));
+      }
+      expect(found).toEqual(values.map((value) => ['SET', 'k', value]));
+      // The slow log reads the last command when its reply arrives.
+      expect(wordsOf(parser.lastCommand as RespParser)).toEqual(found.at(-1));
+      parser.forgetLargeCommand();
+      expect(BUFFERS.ownedCount).toBe(owned);
+    },
+  );
+
+  it('a closed connection gives back the buffer of its unfinished command', () => {
+    const owned = BUFFERS.ownedCount;
+    const parser = new RespParser(LIMITS);
+    parser.push(
+      new Uint8Array(Buffer.from(multibulk('SET', 'k', 'v'.repeat(20_000)).repeat(2).slice(0, -10))),
+    );
+    expect([parser.next(), parser.next()]).toEqual([Parsed.command, Parsed.more]);
+    expect(BUFFERS.ownedCount).toBeGreaterThan(owned);
+    parser.release();
+    expect(BUFFERS.ownedCount).toBe(owned);
   });
 
   it('bytes that come before the last command was skipped are not lost', () => {
