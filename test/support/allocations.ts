@@ -20,7 +20,9 @@ export async function bytesAllocatedBy(work: () => Promise<void>): Promise<numbe
 }
 
 /** The client reads into one buffer, so that it adds nothing to the count. */
-export async function connectTo(url: string): Promise<(request: Buffer, replyBytes: number) => Promise<void>> {
+export async function connectTo(
+  url: string,
+): Promise<(request: Buffer, replyBytes: number) => Promise<void>> {
   let missingBytes = 0;
   const callback = (count: number): boolean => {
     if ((missingBytes -= count) === 0) socket.emit('replied');

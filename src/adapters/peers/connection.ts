@@ -8,8 +8,8 @@ import type { TLSSocket } from 'node:tls';
 import {
   allocateBytes,
   assert,
+  BUFFERS,
   ByteWriter,
-  copyBytes,
   EMPTY_BYTES,
   type Counter,
   type MonoMs,
@@ -310,8 +310,7 @@ export class Outbox {
       this.addPiece(PieceKind.whole, frame);
       return;
     }
-    const kept = frame.length > COPIED_FRAME_BYTES_MAX ? frame : copyBytes(frame);
-    const cutter = new FrameCutter(EMPTY_BYTES, kept, this.deps.crc32);
+    const cutter = new FrameCutter(EMPTY_BYTES, keepFrame(frame), this.deps.crc32);
     if (this.overtaking) this.large.push({ cutter, bodyBytes: 0 });
     else this.express.push(cutter);
     this.bytes += framedBytes(frame.length);
@@ -321,15 +320,16 @@ export class Outbox {
   addForward(frame: Uint8Array): void {
     if (frame.length <= PIECE_BYTES_MAX && this.forwardBytes === 0 && this.express.length <= 1)
       return this.addPiece(PieceKind.wholeForward, frame);
-    const kept = frame.length > COPIED_FRAME_BYTES_MAX ? frame : copyBytes(frame);
+    const kept = keepFrame(frame);
     this.large.push({ cutter: new FrameCutter(EMPTY_BYTES, kept, this.deps.crc32, true), bodyBytes: 0 });
     this.bytes += framedBytes(frame.length);
     this.forwardBytes += framedBytes(frame.length);
   }
 
-  /** Queues a frame after the large frames, regardless of its size. Copies `head`, and keeps a reference to `body`. */
+  /** Queues a frame after the large frames, regardless of its size. Copies `head`, and holds `body`. */
   addWithBody(head: Uint8Array, body: Uint8Array): void {
-    const cutter = new FrameCutter(copyBytes(head), body, this.deps.crc32);
+    BUFFERS.hold(body);
+    const cutter = new FrameCutter(BUFFERS.copy(head), body, this.deps.crc32);
     const bodyBytes = framedBytes(cutter.frameBytes);
     this.large.push({ cutter, bodyBytes });
     this.bytes += bodyBytes;
@@ -387,8 +387,16 @@ export class Outbox {
 
   private writePiece(cutter: FrameCutter): void {
     if (this.piecesThisTurn++ === 0) setImmediate(() => this.onNextTurn());
-    for (const part of cutter.next()) this.write({ buffer: EMPTY_BYTES, length: part.length }, part);
+    for (const part of cutter.next()) {
+      BUFFERS.hold(part);
+      // Node.js also calls back if the socket fails or is destroyed first.
+      this.write({ buffer: EMPTY_BYTES, length: part.length }, part, () => {
+        BUFFERS.give(part);
+        this.onWritten();
+      });
+    }
     if (!cutter.isDone) return;
+    giveFrame(cutter);
     if (this.express[0] === cutter) return void this.express.shift();
     const bodyBytes = this.large.shift()?.bodyBytes ?? 0;
     this.bodyBytes -= bodyBytes;
@@ -401,15 +409,17 @@ export class Outbox {
     this.pump();
   }
 
-  private write(segment: Segment, bytes: Uint8Array): void {
+  private write(segment: Segment, bytes: Uint8Array, written = this.written): void {
     this.writing.push(segment);
     this.writingBytes += segment.length;
-    this.socket.write(bytes, this.written);
+    this.socket.write(bytes, written);
   }
 
   /** Discards everything when the connection closes. */
   close(): void {
     this.closed = true;
+    for (const next of this.express) if (next instanceof FrameCutter) giveFrame(next);
+    for (const { cutter } of this.large) giveFrame(cutter);
     this.express = [];
     this.large = [];
     this.writing = [];
@@ -435,4 +445,13 @@ export class Outbox {
     this.pump();
     this.onProgress();
   }
+}
+
+function keepFrame(frame: Uint8Array): Uint8Array {
+  return frame.length > COPIED_FRAME_BYTES_MAX ? frame : BUFFERS.copy(frame);
+}
+
+function giveFrame({ head, body }: FrameCutter): void {
+  BUFFERS.give(head);
+  BUFFERS.give(body);
 }

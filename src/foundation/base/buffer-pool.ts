@@ -52,6 +52,11 @@ export class BufferPool {
     return count >= this.pooledBytesMin && count <= POOLED_BYTES_MAX;
   }
 
+  /** Whether these bytes are from the pool, so that they change once their buffer has been given back. */
+  has(view: Uint8Array): boolean {
+    return this.all.has(view.buffer);
+  }
+
   /** Returns at least `count` bytes. They may hold another client's data, so only what is written to them may be read. */
   take(count: number): Uint8Array {
     if (!this.hasSize(count)) return allocateBytes(count);
@@ -70,7 +75,7 @@ export class BufferPool {
   /** Like `take`, but returns exactly a copy of `source[start, end)`. */
   copy(source: Uint8Array, start = 0, end = source.length): Uint8Array {
     const copy = this.take(end - start).subarray(0, end - start);
-    copy.set(source.subarray(start, end));
+    copy.set(end - start === source.length ? source : source.subarray(start, end));
     return copy;
   }
 
@@ -114,10 +119,10 @@ export class BufferPool {
     this.keptBytes = 0;
   }
 
-  /** For tests: from now on, overwrites each buffer that is released, so that a later use shows. */
+  /** For tests: from now on, overwrites each buffer that is released, so that a later use shows. Calls add up. */
   check(checks: BufferChecks = {}): void {
-    this.checks = checks;
-    this.pooledBytesMin = checks.pooledBytesMin ?? POOLED_BYTES_MIN;
+    this.checks = { ...this.checks, ...checks };
+    this.pooledBytesMin = this.checks.pooledBytesMin ?? POOLED_BYTES_MIN;
   }
 
   private onReleased(buffer: ArrayBufferLike): void {

@@ -85,8 +85,8 @@ export interface PeerNetwork {
   send(to: NodeId, channel: PeerChannel, frame: Uint8Array): boolean;
   /**
    * Queues a large frame, made of `head` and `body`, on the raft channel. Large frames have their own queue and are
-   * sent in order and in pieces, so frames from `send` can overtake them. `head` is copied. `body` isn't, and must
-   * never be modified. Returns false if the frame was dropped.
+   * sent in order and in pieces, so frames from `send` can overtake them. `head` is copied. `body` is held
+   * (buffer-pool.ts), and must not be modified. Returns false if the frame was dropped.
    */
   sendLarge(to: NodeId, head: Uint8Array, body: Uint8Array): boolean;
   /** Returns how many `sendLarge` frames are still queued, and would be overtaken by a frame from `send`. */

@@ -69,8 +69,8 @@ export interface StateRehash {
  */
 export interface StateMachine {
   /**
-   * Applies an entry. `data` must not be modified afterward. If the entry is paused partway (`isPaused`), `results` may
-   * also be called later, until the entry is fully applied.
+   * Applies an entry. If the entry is paused partway (`isPaused`), `results` may also be called later, until the entry is
+   * fully applied. Pooled `data` is valid only until then, and other `data` must never be modified.
    */
   apply(index: LogIndex, term: Term, data: Uint8Array, results: EntryResults | null): void;
   /**

@@ -13,6 +13,7 @@
  */
 import {
   assert,
+  BUFFERS,
   NO_ITEMS,
   NodeTooSmallError,
   type LogIndex,
@@ -48,6 +49,7 @@ export interface EntryApplierDeps {
 const SLICES_PER_TURN_MAX = 8;
 
 export class EntryApplier implements EntryResults {
+  /** The applier holds the buffers of these entries from `head` on, and that of `entry`. */
   private queue: readonly Entry[] = NO_ITEMS;
   /** The position in `queue` of the next entry to apply. */
   private head = 0;
@@ -87,15 +89,15 @@ export class EntryApplier implements EntryResults {
   }
 
   add(entries: readonly Entry[]): void {
-    if (entries.length === 0) return;
+    if (entries.length === 0 || this.stopped) return;
+    for (const { data } of entries) BUFFERS.hold(data);
     this.queue = this.queue.length === 0 ? entries : [...this.queue, ...entries];
     this.host.stages?.onCommitted(this.replica);
   }
 
   /** Resets the applier after a snapshot at this index has replaced the state. */
   reset(index: LogIndex): void {
-    this.queue = NO_ITEMS;
-    this.head = 0;
+    this.dropEntries();
     this.appliedIndex = index;
     this.entry = this.batch = null;
     this.callWaiting();
@@ -103,8 +105,17 @@ export class EntryApplier implements EntryResults {
 
   stop(): void {
     this.stopped = true;
+    this.dropEntries();
     this.host.largeRequestSlot.release(this.replica.machine);
     this.callWaiting();
+  }
+
+  private dropEntries(): void {
+    // The state machine may be in the middle of this one.
+    if (this.entry !== null) BUFFERS.disown(this.entry.data);
+    for (const { data } of this.queue.slice(this.head)) BUFFERS.give(data);
+    this.queue = NO_ITEMS;
+    this.head = 0;
   }
 
   /** See `ReplicaContext.betweenEntries`. */
@@ -259,11 +270,11 @@ export class EntryApplier implements EntryResults {
     const index = this.entry?.index ?? this.appliedIndex;
     const term = this.entry?.term ?? replica.raft.termAt(index);
     const position = replica.machine.runningPosition;
-    if (batch !== null) this.deps.proposals.fail(position);
     // An entry can also contain reads. Such a read runs only on the replica where its client is waiting. No client
     // waits when the entry is replayed, so the read is skipped then and can't throw again. So if a read threw, the
     // replica doesn't have to halt.
     const isRead = batch !== null && position >= 0 && isReadAt(batch, position);
+    if (batch !== null) this.deps.proposals.fail(position);
     const need = cause instanceof NodeTooSmallError && { neededBytes: cause.neededBytes };
     return new MachineFailure(cause, isRead ? null : { index, term, position, ...need });
   }
@@ -284,10 +295,12 @@ export class EntryApplier implements EntryResults {
     if (entry.kind === EntryKind.configuration) membership.apply(entry);
     this.appliedIndex = index;
     replica.admission.onApplied(index);
-    if (replica.halt !== null) return;
-    checkpoints.onApplied(entry.data.length, this.entryMs);
-    host.observer?.onApply(host.nodeId, replica.group, replica.id, entry, this.stateHash, replica.machine);
-    this.callWaiting();
+    if (replica.halt === null) {
+      checkpoints.onApplied(entry.data.length, this.entryMs);
+      host.observer?.onApply(host.nodeId, replica.group, replica.id, entry, this.stateHash, replica.machine);
+      this.callWaiting();
+    }
+    BUFFERS.give(entry.data);
   }
 
   /** Delivers the result of the command at `position` in the entry that is being applied. */

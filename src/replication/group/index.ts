@@ -12,4 +12,10 @@ export type { StreamStatus } from './snapshots/snapshot-sender.js';
 export { SnapshotTraffic } from './snapshots/snapshot-traffic.js';
 export { CommandStages, type FollowedCommand } from './writes/command-stages.js';
 export type { Admission } from './writes/admission.js';
-export { pickBatch, withLeadingCommand, withReservation, type WriteBatch } from './writes/write-batch.js';
+export {
+  endBatch,
+  pickBatch,
+  withLeadingCommand,
+  withReservation,
+  type WriteBatch,
+} from './writes/write-batch.js';

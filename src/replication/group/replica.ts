@@ -71,6 +71,7 @@ import { ReplicationLag } from './replication-lag.js';
 import { InMemoryCheckpoints } from './snapshots/in-memory-checkpoints.js';
 import { ReplicaCheckpoints, type CheckpointLimits } from './snapshots/replica-checkpoints.js';
 import { snapshotMessage, type SnapshotOffer, type SnapshotTarget } from './snapshots/snapshot-receiver.js';
+import { TailHolds } from './tail-holds.js';
 import { ADMIT_ALL, type Admission } from './writes/admission.js';
 import type { WriteBatch } from './writes/write-batch.js';
 import { Proposals, WriteQueue } from './writes/write-queue.js';
@@ -146,6 +147,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   private readonly reads = new ReadQueue();
   private readonly readIndex: ReadIndex;
   private readonly proposals = new Proposals();
+  private readonly tailHolds: TailHolds;
   protected readonly writes: WriteQueue;
   protected readonly applier: EntryApplier;
   private readonly applyBatching: ApplyBatching;
@@ -198,6 +200,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     const limits = options.checkpointLimits;
     const Checkpoints = limits.inMemoryLogBytes === undefined ? ReplicaCheckpoints : InMemoryCheckpoints;
     this.checkpoints = new Checkpoints(this, host, logger, limits);
+    this.tailHolds = new TailHolds(this.raft);
     this.readIndex = new ReadIndex(this, host, this.reads);
     this.writes = new WriteQueue(this, host, this.proposals, this.reads);
     this.applier = new EntryApplier(
@@ -406,6 +409,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     if (message.type === 'append' && this.checkpoints.refusesEntries) return 'taken';
     this.raft.noteTime(this.host.clock.monoMs());
     const verdict = this.raft.step(message);
+    if (message.type === 'append') for (const entry of message.entries) this.tailHolds.add(entry);
     this.applyBatching.onMessage(message);
     if (message.type === 'append_response' || message.type === 'append_receipt') this.markDirtyIfDue();
     else this.markDirty();
@@ -454,7 +458,11 @@ export class Replica implements ReplicaContext, SnapshotTarget {
       return 0;
     }
     this.onProposing();
+    const { raft } = this;
+    const firstIndex = raft.lastIndex + 1;
     const bytes = this.writes.propose();
+    for (let index = firstIndex; index <= raft.lastIndex; index++)
+      this.tailHolds.add(raft.recentEntry(index));
     this.checkpoints.onProposed(bytes);
     return bytes;
   }
@@ -479,6 +487,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
   processReady(): void {
     if (this.raft.quiesced && this.writes.waitsForClock) this.raft.wake(false);
     while (this.hasReady) this.handleReady(this.raft.ready());
+    if (!this.isInstalling) this.tailHolds.releaseDropped();
   }
 
   get isNextEntryLarge(): boolean {
@@ -731,6 +740,7 @@ export class Replica implements ReplicaContext, SnapshotTarget {
     this.checkpoints.stop();
     this.stopped = true;
     this.applier.stop();
+    this.tailHolds.releaseAll();
     this.onAvailabilityChange();
   }
 

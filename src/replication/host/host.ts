@@ -266,6 +266,7 @@ export class Host implements ShardHost {
   stop(): void {
     this.turns.stop();
     for (const replica of this.replicas.values()) replica.stop();
+    this.inbox.clear();
   }
 
   /** Stops immediately because the process is about to exit. No more turns run, and no commands are answered. */

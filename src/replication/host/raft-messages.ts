@@ -1,6 +1,7 @@
 /** Handles Raft messages between this node's replicas and other nodes: the inbox, the outbox, and dropped messages. */
 import {
   BoundedQueue,
+  BUFFERS,
   META_GROUP,
   must,
   type Counter,
@@ -32,6 +33,7 @@ const MESSAGES_MAX = 65_536;
 /** Once the next log write reaches this size, no more large appends are added to it. */
 const LOG_WRITE_BYTES_MAX = 2 * 1024 * 1024;
 
+/** It owns the buffers of its entries until it has been delivered. */
 interface InboundMessage {
   readonly from: NodeId;
   /** The header of the message's frame. */
@@ -118,8 +120,19 @@ export class MessageInbox implements RaftFrameVisitor {
       trace.write('message received', { from: this.from, group, message: summarizeMessage(message) });
     if (message.type !== 'append' || this.deps.replicas.get(group)?.raft.hasReaders === true)
       this.hasUrgent = true;
-    if (!this.messages.push({ from: this.from, header, group, message }))
-      this.deps.droppedMessages.count('inbox_full');
+    this.enqueue(this.messages, { from: this.from, header, group, message });
+  }
+
+  private enqueue(queue: BoundedQueue<InboundMessage>, inbound: InboundMessage): void {
+    if (queue.push(inbound)) return;
+    this.deps.droppedMessages.count('inbox_full');
+    giveEntries(inbound);
+  }
+
+  /** Drops all messages, because the host has stopped. */
+  clear(): void {
+    for (const queue of [this.messages, this.held])
+      while (queue.length > 0) giveEntries(queue.shift() as InboundMessage);
   }
 
   /** Delivers the queued messages to their replicas. Messages that arrive during delivery wait for the next turn. */
@@ -143,8 +156,7 @@ export class MessageInbox implements RaftFrameVisitor {
         (this.writeBytes >= LOG_WRITE_BYTES_MAX && areLarge(message.entries))
       ) {
         this.heldGroups.add(group);
-        if (!this.held.push(inbound)) this.deps.droppedMessages.count('inbox_full');
-        return;
+        return this.enqueue(this.held, inbound);
       }
       this.writeBytes += totalBytes(message.entries);
     }
@@ -158,6 +170,7 @@ export class MessageInbox implements RaftFrameVisitor {
         this.deps.stages?.onMessage(replica, from, message);
       }
     }
+    giveEntries(inbound);
   }
 
   private onUnknownReplica({ from, header, group, message }: InboundMessage): void {
@@ -186,6 +199,10 @@ export class MessageInbox implements RaftFrameVisitor {
     else if (home !== from) return 'wrong_node';
     return this.deps.quiescence.isOldOffer(from, header, message) ? 'old_offer' : null;
   }
+}
+
+function giveEntries({ message }: InboundMessage): void {
+  if (message.type === 'append') for (const { data } of message.entries) BUFFERS.give(data);
 }
 
 /**

@@ -2,7 +2,7 @@
 import { ByteWriter, ENTRY_HEADER_BYTES, readU32 } from '../../foundation/base/index.js';
 import { versionErrorOf } from '../../shard/kv/index.js';
 import { putError } from '../../shard/protocol/index.js';
-import { pickBatch, type CommandSink, type WriteBatch } from '../group/index.js';
+import { endBatch, pickBatch, type CommandSink, type WriteBatch } from '../group/index.js';
 
 /** Fails the commands that require a newer cluster version, and returns the batch without them. */
 export function withoutNewerCommands(batch: WriteBatch, clusterVersion: number): WriteBatch {
@@ -19,8 +19,7 @@ export function withoutNewerCommands(batch: WriteBatch, clusterVersion: number):
     (batch.sinks[i] as CommandSink).onResult(batch.tokens[i] as number, result.buffer, 0, result.length);
   }
   if (rejected === null) return batch;
-  return {
-    ...pickBatch(batch, 0, ENTRY_HEADER_BYTES, batch.count, rejected),
-    reservation: batch.reservation,
-  };
+  const rest = pickBatch(batch, 0, ENTRY_HEADER_BYTES, batch.count, rejected);
+  endBatch(batch);
+  return { ...rest, reservation: batch.reservation };
 }

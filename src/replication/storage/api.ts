@@ -85,7 +85,8 @@ export interface LogStore {
    */
   rejectLostReplica(group: GroupId, replica: ReplicaId): void;
   /**
-   * Appends entries, overwriting the log from the first entry's index onward. Their data must not be modified later.
+   * Appends entries, overwriting the log from the first entry's index onward. Their data must not be modified later. The
+   * store holds or copies pooled data.
    */
   append(group: GroupId, entries: readonly Entry[]): void;
   saveHardState(group: GroupId, hardState: HardState): void;

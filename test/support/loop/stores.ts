@@ -3,7 +3,13 @@
  * src/replication/storage/api.ts (one write in flight, completions from the event loop) and fail a test that breaks
  * them. Crashes and data loss are left to the simulator.
  */
-import { ByteReader, ByteWriter, concatBytes, encodeUtf8 } from '../../../src/foundation/base/index.js';
+import {
+  BUFFERS,
+  ByteReader,
+  ByteWriter,
+  concatBytes,
+  encodeUtf8,
+} from '../../../src/foundation/base/index.js';
 import type { Done, SnapshotLoader, SnapshotSource } from '../../../src/foundation/ports/index.js';
 import type { Configuration, Entry, HardState, SnapshotMeta } from '../../../src/replication/raft/index.js';
 import type {
@@ -111,7 +117,8 @@ export class MemoryLogStore implements LogStore {
     if (first.index > next)
       throw new Error(`group ${group}: append at ${first.index}, log ends before ${next}`);
     log.entries.length = first.index - log.truncatedIndex - 1;
-    log.entries.push(...entries);
+    for (const entry of entries)
+      log.entries.push(BUFFERS.has(entry.data) ? { ...entry, data: entry.data.slice() } : entry);
     for (const { data } of entries) this.openBytes += data.length;
     this.dirty = true;
   }

@@ -12,6 +12,7 @@
 import {
   allocateBytes,
   APPENDED_ENTRY_BYTES_MAX,
+  BUFFERS,
   ByteReader,
   ByteWriter,
   copyBytes,
@@ -79,21 +80,27 @@ export class EntryPack {
   }
 
   /**
-   * Adds an entry. The pack must be empty or have space for it. A large entry's data must not be modified afterward.
+   * Adds an entry. The pack must be empty or have space for it. It holds a large entry's buffer until `release`.
    */
   add(entry: Entry): void {
     const isLarge = !this.hasRoomFor(entry);
     this.w.u8(entry.kind);
     this.w.u32(entry.data.length);
-    if (isLarge) this.large = entry.data;
+    if (isLarge) BUFFERS.hold((this.large = entry.data));
     else this.w.bytes(entry.data);
     this.count++;
+  }
+
+  /** The pack must not be used afterward. */
+  release(): void {
+    if (this.large !== null) BUFFERS.give(this.large);
   }
 
   /** Returns all entries. They remain valid after the pack's buffer is reused. */
   entries(): Entry[] {
     const { firstIndex, term, count, large, w } = this;
     if (large === null) return readEntries(copyBytes(w.buffer, 0, w.length), firstIndex, term, count);
+    BUFFERS.disown(large);
     return [{ index: firstIndex, term, kind: w.buffer[HEADER_BYTES] as EntryKind, data: large }];
   }
 

@@ -68,8 +68,8 @@ export class FrameCutter {
   private takenBytes = 0;
 
   constructor(
-    private readonly head: Uint8Array,
-    private readonly body: Uint8Array,
+    readonly head: Uint8Array,
+    readonly body: Uint8Array,
     private readonly crc32: Crc32,
     readonly isForward = false,
   ) {

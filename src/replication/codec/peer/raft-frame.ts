@@ -20,6 +20,7 @@ import {
   assertNever,
   ByteReader,
   ByteWriter,
+  copyOfEntry,
   EMPTY_BYTES,
   MemoryPressure,
   NO_ITEMS,
@@ -95,8 +96,8 @@ export interface RaftFrameVisitor {
   /** The callee may keep the message. */
   onMessage(group: GroupId, message: Message): void;
   /**
-   * Returns the slab (a shared buffer) to copy the group's small entries into. Without one, each entry gets its own
-   * buffer.
+   * Returns the slab (a shared buffer) to copy the group's small entries into. The others are then copied into
+   * pooled buffers, which `onMessage` takes over. Without a slab, each entry gets a new buffer.
    */
   slabOf?(group: GroupId): Slab | undefined;
 }
@@ -556,7 +557,7 @@ function readData(reader: ByteReader, length: number, slab: Slab | undefined): U
   if (length > COPIED_FRAME_BYTES_MAX) return reader.view(length);
   if (slab === undefined) return reader.bytes(length);
   reader.skip(length);
-  return slab.copy(reader.buffer, reader.position - length, reader.position);
+  return copyOfEntry(reader.buffer, reader.position - length, reader.position, slab);
 }
 
 function entryKind(number: number): EntryKind {

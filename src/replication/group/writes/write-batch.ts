@@ -1,13 +1,17 @@
 /**
- * Batches commands from all connections into one log entry. The commands' bytes are copied into one buffer, and that is
- * the only copy made after the socket read. Parallel arrays record where each command's result goes. A batch is limited
+ * Batches commands from all connections into one log entry. The commands' bytes are copied into one buffer.
+ * Parallel arrays record where each command's result goes. A batch is limited
  * to `ENTRY_BYTES_MAX` and `ENTRY_COMMANDS_MAX`, although a single command may be larger.
+ *
+ * A batch owns its data, which may be from the pool. It ends with `endBatch` or `rejectBatch`, or by being passed to a
+ * function that returns its successor.
  */
 import {
-  allocateBytes,
   appendCommand,
   beginEntry,
+  BUFFERS,
   ByteWriter,
+  copyOfEntry,
   ENTRY_HEADER_BYTES,
   entryStampMs,
   finishEntry,
@@ -32,11 +36,8 @@ import { NO_QUEUE, type CommandSink } from '../commands.js';
  */
 export const ENTRY_BYTES_MAX = 256 * 1024;
 export const ENTRY_COMMANDS_MAX = 256;
-/**
- * A batch this large consists of one command. It isn't copied out of its buffer, because the copy would block the event
- * loop for too long.
- */
-const NOT_COPIED_BYTES_MIN = 1024 * 1024;
+/** Entries that outgrow this continue in the pool's buffers, so that an idle shard keeps no large one. */
+const SHORT_ENTRY_BYTES = 8 * 1024;
 /** The unused bytes before a large command's entry, for `evict`, `setCeiling` and `limitLeases`. */
 const HEADROOM_BYTES = 16 * 1024;
 
@@ -65,7 +66,9 @@ export interface WriteBatch {
 }
 
 export class WriteBatchBuilder {
-  private writer = new ByteWriter(4096);
+  private readonly writer = new ByteWriter(0, BUFFERS);
+  /** The writer's buffer at the start of each batch. */
+  private readonly shortBuffer = new Uint8Array(SHORT_ENTRY_BYTES);
   private readonly slab = new Slab();
   private sinks: CommandSink[] = [];
   private tokens: number[] = [];
@@ -75,6 +78,7 @@ export class WriteBatchBuilder {
   count = 0;
 
   constructor() {
+    this.writer.buffer = this.shortBuffer;
     beginEntry(this.writer);
   }
 
@@ -109,10 +113,10 @@ export class WriteBatchBuilder {
 
   /** Timestamps the collected commands and returns them as a batch, leaving the builder empty. */
   close(timestampMs: number): WriteBatch {
-    finishEntry(this.writer, timestampMs, this.count);
-    const isTaken = this.writer.length >= NOT_COPIED_BYTES_MIN;
-    const data = isTaken ? this.writer.view() : this.slab.copy(this.writer.buffer, 0, this.writer.length);
-    if (isTaken) this.writer = new ByteWriter(4096);
+    const { writer, shortBuffer } = this;
+    finishEntry(writer, timestampMs, this.count);
+    const data =
+      writer.buffer === shortBuffer ? copyOfEntry(shortBuffer, 0, writer.length, this.slab) : writer.view();
     const batch: WriteBatch = {
       data,
       count: this.count,
@@ -123,8 +127,9 @@ export class WriteBatchBuilder {
       reads: this.reads,
       reservation: null,
     };
-    this.writer.reset();
-    beginEntry(this.writer);
+    writer.buffer = shortBuffer;
+    writer.reset();
+    beginEntry(writer);
     this.sinks = [];
     this.tokens = [];
     this.queueIds = [];
@@ -183,7 +188,7 @@ export function dataWithWallOffset(batch: WriteBatch, offset: WallOffset): Uint8
 
 /**
  * Returns a new batch with the commands at positions [first, last), except those in `skipped` (in ascending order).
- * Command `first` starts at offset `at` in `batch.data`. The new batch keeps the timestamp.
+ * Command `first` starts at offset `at` in `batch.data`. The new batch keeps the timestamp. The old one stays valid.
  */
 export function pickBatch(
   batch: WriteBatch,
@@ -194,7 +199,7 @@ export function pickBatch(
 ): WriteBatch {
   const isAll = first === 0 && last === batch.count && (skipped?.length ?? 0) === 0;
   if (isAll && isLarge(batch.data.length)) return { ...batch, reservation: null };
-  const w = new ByteWriter(ENTRY_HEADER_BYTES + batch.data.length - at);
+  const w = new ByteWriter(ENTRY_HEADER_BYTES, BUFFERS);
   beginEntry(w);
   const sinks: CommandSink[] = [];
   const tokens: number[] = [];
@@ -218,7 +223,7 @@ export function pickBatch(
   finishEntry(w, entryStampMs(batch.data), sinks.length);
   const { readBarrier } = batch;
   return {
-    data: w.take(),
+    data: w.view(),
     count: sinks.length,
     sinks,
     tokens,
@@ -249,12 +254,14 @@ export function withLeadingCommand(
   reservation: object,
 ): WriteBatch {
   const inPlace = widened(batch, 4 + command.length, 0);
+  const length = batch.data.length + 4 + command.length;
   const w = new ByteWriter(0);
-  w.buffer = inPlace ?? allocateBytes(batch.data.length + 4 + command.length);
+  w.buffer = inPlace ?? BUFFERS.take(length).subarray(0, length);
   beginEntry(w);
   appendCommand(w, command.buffer, 0, command.length);
   if (inPlace === null) w.bytes(batch.data, ENTRY_HEADER_BYTES, batch.data.length);
   finishEntry(w, stampMs, batch.count + 1);
+  endBatch(batch);
   return {
     data: w.buffer,
     count: batch.count + 1,
@@ -294,7 +301,11 @@ export function rejectAt(batch: WriteBatch, position: number, reason: ErrorReaso
   (sinks[position] as CommandSink).onRejected(tokens[position] as number, reason, 0, data, start, end);
 }
 
-/** Rejects all commands in a batch that wasn't appended. */
+export function endBatch({ data }: WriteBatch): void {
+  BUFFERS.give(data);
+}
+
+/** Rejects all commands in a batch that wasn't appended, and ends it. */
 export function rejectBatch(batch: WriteBatch, reason: ErrorReason, leaderNode: NodeId): void {
   let at = ENTRY_HEADER_BYTES;
   for (let i = 0; i < batch.count; i++) {
@@ -310,4 +321,5 @@ export function rejectBatch(batch: WriteBatch, reason: ErrorReason, leaderNode: 
     );
     at += length;
   }
+  endBatch(batch);
 }

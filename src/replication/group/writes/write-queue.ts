@@ -26,6 +26,7 @@ import type { ReplicaContext } from '../replica-context.js';
 import {
   keepAt,
   dataWithWallOffset,
+  endBatch,
   largeBatchOf,
   rejectAt,
   rejectBatch,
@@ -417,6 +418,7 @@ export class Proposals {
     const first = this.queue[this.head];
     if (first?.index !== index) assert(false, `no proposal at ${index}`);
     this.drop();
+    endBatch(first.batch);
     return first.proposedAtMs;
   }
 
@@ -431,11 +433,10 @@ export class Proposals {
 
   /** Reports an unknown outcome for all batches, because the replica is stopping. */
   replyToAll(message: string): void {
-    for (let i = this.head; i < this.queue.length; i++) {
-      this.replyOutcomeUnknown(this.queue[i] as Proposal, message);
-    }
+    const proposals = this.queue.slice(this.head) as Proposal[];
     this.queue = [];
     this.head = 0;
+    for (const proposal of proposals) this.replyOutcomeUnknown(proposal, message);
   }
 
   private drop(): void {
@@ -454,5 +455,6 @@ export class Proposals {
       keepAt(batch, i);
       (batch.sinks[i] as CommandSink).onResult(batch.tokens[i] as number, scratch.buffer, 0, scratch.length);
     }
+    endBatch(batch);
   }
 }

@@ -9,7 +9,7 @@
 import { assert, ENTRY_HEADER_BYTES, readU32, type MonoMs } from '../../../foundation/base/index.js';
 import { Footprint, LockTable, mayMoveValues, type KeyHasher } from '../../../shard/kv/index.js';
 import { isWriteOp, Op } from '../../../shard/protocol/index.js';
-import { NO_QUEUE, pickBatch, type WriteBatch } from '../../group/index.js';
+import { endBatch, NO_QUEUE, pickBatch, type WriteBatch } from '../../group/index.js';
 import { isHarmlessOverwrite, type Reason } from './decide.js';
 import type { LedgerKeeper } from './ledger-keeper.js';
 import { lacksMoreThanReserved, type Ledger } from './ledger.js';
@@ -92,6 +92,7 @@ export class WaitingLine {
 
   takeAll(): WriteBatch[] {
     const left = this.batches.map(({ batch, next, offset }) => pickBatch(batch, next, offset));
+    for (const { batch } of this.batches) endBatch(batch);
     this.batches = [];
     this.bytes = this.count = 0;
     return left;
@@ -100,11 +101,18 @@ export class WaitingLine {
   /** Takes out the commands that don't have to wait, reserving their memory, and those that were withdrawn. */
   takePassing(passing: Passing, listener: PassingListener): void {
     const ahead = new CommandsAhead(this.hasher);
+    // `ahead` refers to the commands in the old batches.
+    const replaced: WriteBatch[] = [];
     for (const item of this.batches) {
-      if (!this.takePassingFrom(item, passing, ahead, listener) || item.batch.count > 0) continue;
+      const { batch } = item;
+      if (!this.takePassingFrom(item, passing, ahead, listener)) continue;
+      replaced.push(batch);
+      if (item.batch.count > 0) continue;
+      replaced.push(item.batch);
       this.batches = this.batches.filter((other) => other !== item);
       this.bytes -= ENTRY_HEADER_BYTES;
     }
+    for (const batch of replaced) endBatch(batch);
   }
 
   /** Returns whether any command has left the batch. */
@@ -144,6 +152,7 @@ export class WaitingLine {
     item.next = 0;
     item.offset = ENTRY_HEADER_BYTES;
     if (passed.count > 0) listener.onPassed(passed, reservation);
+    else endBatch(passed);
     return true;
   }
 

@@ -26,6 +26,7 @@ import {
 } from '../../../foundation/base/index.js';
 import { SHARD_BYTES_MAX, type Budget } from '../../../shard/store/index.js';
 import {
+  endBatch,
   pickBatch,
   withReservation,
   type Admission,
@@ -271,10 +272,14 @@ export class WriteAdmission implements Admission {
 
     // A batch without commands must still be proposed, because its timestamp advances the log time.
     const count = item.next - first - (rejected?.length ?? 0);
-    if (count === 0 && !picker.hasVictims && batch.count > 0) {
-      if (rejected === null || !this.mustAdvanceTime()) return null;
+    const isNeeded =
+      count > 0 || picker.hasVictims || batch.count === 0 || (rejected !== null && this.mustAdvanceTime());
+    let taken: WriteBatch | null = batch;
+    if (count < batch.count) {
+      taken = isNeeded ? pickBatch(batch, first, firstOffset, item.next, rejected) : null;
+      if (item.next === batch.count) endBatch(batch);
     }
-    const taken = count === batch.count ? batch : pickBatch(batch, first, firstOffset, item.next, rejected);
+    if (taken === null) return null;
     return picker.finishEntry(this.limits.addTo(taken, reservation, stampMs), reservation, stampMs);
   }
 

@@ -393,6 +393,7 @@ export class LogWriter {
     }
     this.cancelDrainTimer?.();
     this.drains.stop(() => {
+      this.deps.runs.freeUnplaced();
       if (watermark === null) return done(null);
       watermark.sync((syncError) => watermark.close((closeError) => done(syncError ?? closeError)));
     });

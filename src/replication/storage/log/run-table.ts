@@ -103,10 +103,13 @@ export class RunTable {
     for (const run of this.unplaced) if (run.count === 0) this.freePacks(run);
     const runs = this.unplaced.filter((run) => run.count > 0);
     this.unplaced = [];
-    for (const run of runs)
-      run.packs = (run.packs as EntryPack[]).filter(
-        (pack) => pack.endIndex > run.firstIndex && pack.firstIndex < run.endIndex,
-      );
+    for (const run of runs) {
+      const packs = run.packs as EntryPack[];
+      const isInRun = (pack: EntryPack): boolean =>
+        pack.endIndex > run.firstIndex && pack.firstIndex < run.endIndex;
+      for (const pack of packs) if (!isInRun(pack)) this.free(pack);
+      run.packs = packs.filter(isInRun);
+    }
     this.generations.place(runs);
     for (const run of runs) {
       run.isOpen = false;
@@ -117,12 +120,21 @@ export class RunTable {
 
   /** Frees a run's packs once its entries are in its generation or are no longer needed. */
   freePacks(run: Run): void {
-    for (const { w } of run.packs ?? []) {
-      if (w.buffer.length < PACK_BYTES / 64 || this.spareBytes > this.spareBytesMax) continue;
-      this.spareBuffers.push(w);
-      this.spareBytes += w.buffer.length;
-    }
+    for (const pack of run.packs ?? []) this.free(pack);
     run.packs = null;
+  }
+
+  /** Frees the packs that no drain has taken, because the log is closed. The journal has their entries. */
+  freeUnplaced(): void {
+    for (const run of this.unplaced.splice(0)) this.freePacks(run);
+  }
+
+  private free(pack: EntryPack): void {
+    pack.release();
+    const { w } = pack;
+    if (w.buffer.length < PACK_BYTES / 64 || this.spareBytes > this.spareBytesMax) return;
+    this.spareBuffers.push(w);
+    this.spareBytes += w.buffer.length;
   }
 
   private takeBuffer({ data }: Entry): ByteWriter {

@@ -15,7 +15,7 @@
  * A large collection is also a large item, with its key in the buffer and its elements in B+trees (tree.ts). Unlike
  * other items, such an item and its trees are changed in place, unless a view may need them.
  */
-import { assert } from '../../../foundation/base/index.js';
+import { assert, BUFFERS } from '../../../foundation/base/index.js';
 import { Digest, DIGEST_BLOCK_BYTES } from './hashing.js';
 import { STRING_TYPE, type Item } from './item.js';
 import { holdBufferOf, LargeBuffer, type RequestHolds } from './large-buffers.js';
@@ -489,7 +489,10 @@ export const PIECE_BYTES = 64 * DIGEST_BLOCK_BYTES;
 
 /** A value that fits in a single piece is copied immediately instead of being borrowed. */
 export function isWorthBorrowing(item: Item): boolean {
-  return item.isValueRetainable && item.valueEnd - item.valueStart > PIECE_BYTES;
+  // A long reply may go on reading a borrowed value, and a pooled buffer would by then hold other bytes.
+  return (
+    item.isValueRetainable && item.valueEnd - item.valueStart > PIECE_BYTES && !BUFFERS.has(item.valueBytes)
+  );
 }
 
 /** Computes the digest of a large string one piece at a time. The value may move meanwhile, but not change. */
