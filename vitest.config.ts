@@ -95,7 +95,7 @@ export default defineConfig({
         test: {
           ...IN_THREADS,
           name: 'sim',
-          setupFiles: WITH_FREED_TABLES,
+          setupFiles: [...WITH_FREED_TABLES, 'test/sim/world/pooled-buffers.ts'],
           include: SIM_TESTS,
           // Each worker spends many seconds optimizing the same code.
           maxWorkers: IS_SHORT ? 1 : 2,

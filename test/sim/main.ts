@@ -7,6 +7,7 @@
 import { randomInt } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { parseArgs } from 'node:util';
+import './world/pooled-buffers.js';
 import { Batch, describeRun } from './random-runs/batch.js';
 import { isKvBug, KV_BUG_FAULTS, KV_BUGS, swarmFor, type KvBug } from './bugs/kv-bugs.js';
 import { BREAK_FAULTS, BREAK_RULES, BREAK_SWARMS, isBreakRule, type BreakRule } from './bugs/break-rules.js';

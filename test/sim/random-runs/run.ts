@@ -14,6 +14,7 @@ import {
   toHistoryLine,
   type RecordedOperation,
 } from '../../../chaos/history/history-record.js';
+import { BufferLeaks } from '../checks/buffer-leaks.js';
 import { SafetyCheckers, SafetyViolation } from '../checks/checkers.js';
 import { SimConnection } from '../clients/clients.js';
 import { SimCollectionClient } from '../clients/collection-client.js';
@@ -166,6 +167,7 @@ class Run {
   private readonly history = new History();
   private readonly evictions = new EvictionRecord(this.loop, this.history);
   private readonly checkers = new SafetyCheckers(this.loop);
+  private readonly leaks = new BufferLeaks();
   private readonly network: SimNetwork;
   private readonly cluster: SimCluster;
   private readonly faults: Faults;
@@ -210,6 +212,7 @@ class Run {
       print: options.print ?? null,
     });
     this.cluster.marks = marks;
+    this.cluster.onCrash = () => this.leaks.onCrash();
     this.cluster.truth = checkers.truth;
     this.cluster.wasRemoved = (node) => checkers.truth.isRemoved(node);
     this.cluster.onRestart = (node) => {
@@ -308,6 +311,7 @@ class Run {
     this.until(RECOVERY_MS_MAX, () => this.feeds.missing());
     this.crossShard?.checkLists();
     this.checkHistory();
+    this.shutDown();
   }
 
   report(failure: string | null, checker: string): RunReport {
@@ -452,6 +456,16 @@ class Run {
         reader?.scriptDone === false ? 'the last reads are not answered' : null,
       );
     }
+  }
+
+  private shutDown(): void {
+    const { machines } = this.cluster;
+    this.loop.afterEvent = null;
+    for (const machine of machines) this.cluster.stop(machine, () => undefined);
+    this.until(RECOVERY_MS_MAX, () =>
+      machines.every(({ life }) => life === null) ? null : 'a node has not stopped',
+    );
+    this.leaks.check();
   }
 
   private checkHistory(): void {

@@ -183,6 +183,8 @@ export class SimCluster {
   quiesces = 0;
   /** A failure that a node itself detected, which fails the run. */
   failure: string | null = null;
+  /** Called once a process has ended without shutting down. */
+  onCrash: (() => void) | null = null;
   /** Called before a node restarts. */
   onRestart: ((node: NodeId) => void) | null = null;
   /** Whether the node was permanently removed. If so, it must exit, and its machine rejoins with an empty disk. */
@@ -395,7 +397,7 @@ export class SimCluster {
     });
     life.node.stop(() => {
       tooLate();
-      if (machine.life === life) this.end(machine, 'kill');
+      if (machine.life === life) this.end(machine, 'stop');
       done();
     });
   }
@@ -490,12 +492,15 @@ export class SimCluster {
     this.marks?.onMetrics(life.metrics);
   }
 
-  private end(machine: Machine, kind: CrashKind): void {
+  private end(machine: Machine, kind: CrashKind | 'stop'): void {
     const life = must(machine.life, 'life');
     const { owner } = life;
     this.countLife(life);
     // A node that exits in the middle of a turn still finishes that turn here, and needs its state for it.
-    this.loop.schedule(WORLD, 0, () => life.kvs.forEach((kv) => kv.close()));
+    this.loop.schedule(WORLD, 0, () => {
+      for (const kv of life.kvs) kv.close();
+      if (kind !== 'stop') this.onCrash?.();
+    });
     machine.life = null;
     machine.rafts = [];
     this.loop.kill(owner);
