@@ -6,6 +6,7 @@
  * canceled only if it has no response yet. If a stream has ended and its client doesn't read the queued messages, the
  * connection is closed after `LINGER_MS`.
  */
+import { BUFFERS } from '../../foundation/base/index.js';
 import type {
   CacheFailure,
   CacheHandler,
@@ -65,6 +66,7 @@ export function cacheMethods(logIn: LogIn): [string, Method][] {
 }
 
 function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMethod): void {
+  call.lendsMessages = true;
   readRequest(call, call.connection.options.limits.grpcMessageBytesMax, (request) => {
     let hasReply = false;
     const cancel = cache.unary(
@@ -78,6 +80,7 @@ function serveUnary(call: ServerCall, cache: CacheHandler, method: CacheUnaryMet
         else call.reply(response, onWritten);
       },
       call.header('traceparent'),
+      BUFFERS,
     );
     return () => {
       if (!hasReply) cancel();
@@ -99,6 +102,7 @@ function timeToReplyMs({ timeLeftMs }: ServerCall): number {
  * message opens the stream.
  */
 class StreamCall implements MessageStream, MessageStreamHandler {
+  readonly pool = BUFFERS;
   private handler: MessageStreamHandler | null = null;
   private linger: ReturnType<typeof setTimeout> | null = null;
 
@@ -110,7 +114,7 @@ class StreamCall implements MessageStream, MessageStreamHandler {
   open(method: StreamMethod): void {
     // Send the headers immediately, so that the client knows that its stream is open.
     this.call.respond();
-    this.call.hasOperations = method === 'Pipeline';
+    this.call.hasOperations = this.call.lendsMessages = method === 'Pipeline';
     if (method === 'Pipeline') this.handler = this.cache.pipeline(this);
     else if (method === 'Watch') this.handler = this.cache.watch(this);
     this.call.listen(this);

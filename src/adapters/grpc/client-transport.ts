@@ -18,11 +18,12 @@ import {
   type ClientReadableStream,
   type ServiceError,
 } from '@grpc/grpc-js';
-import type { ErrorReason } from '../../foundation/base/index.js';
+import { BUFFERS, type ErrorReason } from '../../foundation/base/index.js';
 import type { ClientStream, ClientStreamHandler, ClientTransport } from '../../foundation/ports/index.js';
 import { NameResolver } from '../dns/name-resolver.js';
 import { asIs, plainBytes, toBuffer } from '../tcp/buffers.js';
 import { connectionFailureText, withAuthorization, type Authorization } from './channels.js';
+import { ClientMessages } from './client-messages.js';
 import { hostOf, openChannel } from './open-channel.js';
 import type { ClientCredentials } from '../tls/client-tls.js';
 
@@ -88,21 +89,26 @@ export function createGrpcClientTransport(
     address: string,
     call: ClientReadableStream<Buffer>,
     handler: ClientStreamHandler,
+    messages?: ClientMessages,
   ): { close(): void } => {
     let isOver = false;
     const stream = {
       close() {
         isOver = true;
         open.delete(stream);
+        messages?.close();
         call.cancel();
       },
     };
     open.add(stream);
     call.on('metadata', () => {
-      if (!isOver) handler.onOpen();
+      if (isOver) return;
+      messages?.onOpen();
+      handler.onOpen();
     });
     call.on('data', (bytes: Buffer) => {
       if (!isOver) handler.onMessage(plainBytes(bytes));
+      messages?.onHandled();
     });
     call.on('drain', () => {
       if (!isOver) handler.onDrain();
@@ -112,6 +118,7 @@ export function createGrpcClientTransport(
       if (isOver) return;
       isOver = true;
       open.delete(stream);
+      messages?.close();
       const problem = code === status.UNAVAILABLE ? (tls?.problem() ?? '') : '';
       const message =
         describe(code, details, tls !== null, dnsProblemOf(address)) + (problem && `; ${problem}`);
@@ -121,10 +128,13 @@ export function createGrpcClientTransport(
   };
   const openStream = (path: string, address: string, handler: ClientStreamHandler): ClientStream => {
     const call = channelTo(address).makeBidiStreamRequest(path, toBuffer, asIs);
-    const { close } = follow(address, call, handler);
-    return { write: (bytes) => call.write(bytes), close };
+    const isPooled = path === PIPELINE_PATH && handler.borrowsMessages === true;
+    const messages = isPooled ? new ClientMessages(call, () => call.emit('drain')) : undefined;
+    const { close } = follow(address, call, handler, messages);
+    return { write: (bytes) => (messages ?? call).write(bytes), close };
   };
   return {
+    pool: BUFFERS,
     openPipeline: (address, handler) => openStream(PIPELINE_PATH, address, handler),
     openWatch: (address, handler) => openStream(WATCH_PATH, address, handler),
     watchShardMap(address, handler) {
@@ -139,6 +149,7 @@ export function createGrpcClientTransport(
       for (const channel of channels.values()) channel.close();
       channels.clear();
       names.cancel();
+      BUFFERS.clear();
     },
   };
 }

@@ -2,26 +2,33 @@
  * Splits one gRPC call's request stream into messages, and delivers them one at a time. grpc-js would do this without
  * limits: it keeps every frame of an incomplete message, and inflates all compressed messages concurrently.
  *
- * A message that fits within one HTTP/2 frame isn't copied. All other bytes are buffered here, and count against the
+ * A message that fits within one HTTP/2 frame isn't copied. All other bytes are copied to a pooled buffer, and count against the
  * input budget (foundation/base/input-budget.ts). The call or the budget can pause the stream, in which case HTTP/2
  * flow control makes the client wait while the connection's other calls continue.
  */
 import { unzip, unzipSync } from 'node:zlib';
 import { status } from '@grpc/grpc-js';
 import {
-  allocateBytes,
+  BUFFERS,
   EMPTY_BYTES,
   noteAllocation,
+  POOLED_BYTES_MAX,
   SMALL_INPUT_BYTES,
   type InputBudget,
   type PartialInput,
 } from '../../foundation/base/index.js';
 import { plainBytes } from '../tcp/buffers.js';
 import type { RequestReader } from './internals.js';
+import { lengthAt, PREFIX_BYTES } from './message-output.js';
 import type { CallFailure } from './status-details.js';
 
-/** Each message starts with a one-byte compression flag and a four-byte length. */
-const PREFIX_BYTES = 5;
+/**
+ * The length that a client declares can't be trusted, but a buffer that grows with the message copies it several times. So
+ * messages get their whole buffer in advance, as long as those buffers add up to at most this size in the process.
+ */
+export const ADVANCED_BYTES_MAX = 2 * POOLED_BYTES_MAX;
+let advancedBytes = 0;
+
 const TOO_SLOW =
   'the client sent the message too slowly while the node was low on memory for incoming requests';
 
@@ -30,6 +37,7 @@ export interface MessageReceiver {
   readonly encoding: string;
   /** The maximum message size, both before and after decompression. */
   readonly messageBytesMax: number;
+  /** The message may be in a pooled buffer, which is lent for this call. It never changes. */
   onMessage(bytes: Uint8Array): void;
   onMessagePart?(): void;
   onHalfClose(): void;
@@ -44,6 +52,8 @@ export class MessageInput implements PartialInput {
   private held: Uint8Array = EMPTY_BYTES;
   private start = 0;
   private end = 0;
+  /** This input's part of `advancedBytes`. */
+  private advanceBytes = 0;
   private isComplete = false;
   private isPaused = true;
   private isStopped = false;
@@ -62,20 +72,29 @@ export class MessageInput implements PartialInput {
   ) {}
 
   add(bytes: Uint8Array, isLast: boolean): void {
+    // The start of the next message would make this one outgrow its buffer.
+    const missingBytes = this.messageBytes - (this.end - this.start);
+    if (missingBytes > 0 && missingBytes < bytes.length) {
+      this.addPart(bytes.subarray(0, missingBytes), false);
+      this.addPart(bytes.subarray(missingBytes), isLast);
+    } else this.addPart(bytes, isLast);
+  }
+
+  private addPart(bytes: Uint8Array, isLast: boolean): void {
     if (this.isStopped) return;
     noteAllocation(bytes.length);
     this.receivedBytes += bytes.length;
     this.isComplete = isLast;
     const isBorrowed = this.start === this.end;
     if (isBorrowed) {
-      this.held = bytes;
+      this.replaceHeld(bytes);
       this.start = 0;
       this.end = bytes.length;
     } else this.append(bytes);
     this.deliver();
     if (this.start < this.end) this.receiver.onMessagePart?.();
     // Copy the remainder, because a view would keep the whole socket read in memory.
-    if (isBorrowed && this.start < this.end) this.moveTo(this.end - this.start);
+    if (isBorrowed && this.start < this.end) this.moveTo(this.end - this.start, 0);
   }
 
   pause(): void {
@@ -100,35 +119,47 @@ export class MessageInput implements PartialInput {
   /** Discards the buffered bytes and all further input. */
   stop(): void {
     this.isStopped = true;
-    this.held = EMPTY_BYTES;
+    this.replaceHeld(EMPTY_BYTES);
     this.start = this.end = 0;
     this.cancelInflation?.();
     this.release();
   }
 
+  /** The declared size of the first undelivered message with its prefix, or 0 if the prefix is incomplete. */
+  private get messageBytes(): number {
+    return this.end - this.start < PREFIX_BYTES ? 0 : PREFIX_BYTES + lengthAt(this.held, this.start);
+  }
+
   private append(bytes: Uint8Array): void {
     if (this.end + bytes.length > this.held.length) {
       const neededBytes = this.end - this.start + bytes.length;
-      const messageBytes =
-        this.end - this.start < PREFIX_BYTES ? 0 : PREFIX_BYTES + lengthAt(this.held, this.start);
-      // Don't trust the length that the client declares. Grow the buffer only in proportion to the bytes that have
-      // arrived.
-      this.moveTo(
-        neededBytes <= messageBytes
-          ? Math.min(2 * neededBytes, messageBytes)
-          : neededBytes + Math.min(neededBytes, SMALL_INPUT_BYTES),
-      );
+      const missingBytes = this.messageBytes - neededBytes;
+      this.moveTo(neededBytes, Math.min(neededBytes, missingBytes >= 0 ? missingBytes : SMALL_INPUT_BYTES));
     }
     this.held.set(bytes, this.end);
     this.end += bytes.length;
   }
 
-  private moveTo(capacityBytes: number): void {
-    const moved = allocateBytes(capacityBytes);
+  /** Moves the undelivered bytes to a new buffer. It has `spareBytes` to spare, unless it is given in advance. */
+  private moveTo(neededBytes: number, spareBytes: number): void {
+    const { messageBytes } = this;
+    const isAdvanced =
+      !this.isPaused &&
+      messageBytes > neededBytes + spareBytes &&
+      BUFFERS.hasSize(messageBytes) &&
+      advancedBytes + messageBytes <= ADVANCED_BYTES_MAX;
+    const moved = BUFFERS.take(isAdvanced ? messageBytes : neededBytes + spareBytes);
     moved.set(this.held.subarray(this.start, this.end));
-    this.held = moved;
+    this.replaceHeld(moved, isAdvanced ? messageBytes : 0);
     this.end -= this.start;
     this.start = 0;
+  }
+
+  private replaceHeld(bytes: Uint8Array, advanceBytes = 0): void {
+    if (this.held !== EMPTY_BYTES) BUFFERS.give(this.held);
+    this.held = bytes;
+    advancedBytes += advanceBytes - this.advanceBytes;
+    this.advanceBytes = advanceBytes;
   }
 
   private deliver(): void {
@@ -138,11 +169,14 @@ export class MessageInput implements PartialInput {
       const message = this.takeMessage();
       if (message === null) break;
       this.release();
+      // The receiver may stop this input while it reads the message.
+      BUFFERS.hold(message);
       this.receiver.onMessage(message);
+      BUFFERS.give(message);
     }
     this.isDelivering = false;
     if (this.isStopped) return;
-    if (this.start === this.end) this.held = EMPTY_BYTES;
+    if (this.start === this.end) this.replaceHeld(EMPTY_BYTES);
     if (!this.isComplete || this.isBlockedByNode) return this.count();
     if (this.start < this.end)
       return this.receiver.fail(
@@ -179,6 +213,8 @@ export class MessageInput implements PartialInput {
     const result = this.inflated ?? inflateNow(bytes, messageBytesMax);
     this.inflated = null;
     if (result !== null) return result;
+    // Another thread reads the bytes, even after the job is canceled.
+    BUFFERS.disown(bytes);
     this.cancelInflation = inflateLater(bytes, messageBytesMax, (inflated) => {
       this.cancelInflation = null;
       this.inflated = inflated;
@@ -229,13 +265,6 @@ export class MessageInput implements PartialInput {
   rejectInput(): void {
     this.receiver.fail({ code: 'OVERLOADED', message: TOO_SLOW });
   }
-}
-
-/** Reads the length from the prefix at `start`. */
-function lengthAt(bytes: Uint8Array, start: number): number {
-  let length = 0;
-  for (let at = start + 1; at < start + PREFIX_BYTES; at++) length = length * 256 + (bytes[at] as number);
-  return length;
 }
 
 // Small messages are inflated synchronously. Large ones are inflated in the background, one at a time per process, so

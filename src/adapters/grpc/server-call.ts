@@ -6,7 +6,7 @@
  */
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { Metadata, status, type StatusObject, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
-import { EMPTY_BYTES, noteAllocation, type InputBudget } from '../../foundation/base/index.js';
+import { BUFFERS, EMPTY_BYTES, noteAllocation, type InputBudget } from '../../foundation/base/index.js';
 import type {
   Caller,
   CallHandlers,
@@ -16,6 +16,7 @@ import type {
 import { plainBytes } from '../tcp/buffers.js';
 import { RequestReader } from './internals.js';
 import { MessageInput, type MessageReceiver } from './message-input.js';
+import { MessageOutput } from './message-output.js';
 import { statusOf, type CallFailure } from './status-details.js';
 
 /**
@@ -74,7 +75,10 @@ export class ServerCall implements MessageReceiver {
   queuedBytes = 0;
   /** Set for a stream of operations. Its failure is never definite, because some of them may have been applied. */
   hasOperations = false;
+  /** Set if the handler uses a message only during `onMessage`, or holds it. Otherwise it owns its messages. */
+  lendsMessages = false;
   private readonly input: MessageInput;
+  private readonly output: MessageOutput;
   private handler: MessageStreamHandler | null = null;
   /** The bytes that this call holds while it has no login. Null once the call has logged in or closed. */
   private anonymousBytes: number | null = 0;
@@ -94,6 +98,7 @@ export class ServerCall implements MessageReceiver {
   ) {
     const reader = new RequestReader(stream);
     this.input = new MessageInput(this, reader, connection.options.input);
+    this.output = new MessageOutput(stream);
     connection.calls.add(this);
     const unused = (): void => undefined;
     call.start({
@@ -177,7 +182,7 @@ export class ServerCall implements MessageReceiver {
     if (!this.isOver) this.call.sendMetadata(new Metadata());
   }
 
-  /** Queues a message. Returns false if the caller should wait for `onDrain`. */
+  /** Queues a message, and holds it if it is pooled. Returns false if the caller should wait for `onDrain`. */
   write(message: Uint8Array, onWritten?: WriteListener): boolean {
     const { length } = message;
     const messageBytesMax = this.connection.options.limits.grpcMessageBytesMax;
@@ -186,7 +191,7 @@ export class ServerCall implements MessageReceiver {
       const why = `the response is larger than ${messageBytesMax} bytes`;
       this.fail({ code: 'INTERNAL', message: why }, status.RESOURCE_EXHAUSTED);
     }
-    if (this.isOver) {
+    if (this.isOver || this.stream.closed) {
       onWritten?.(false);
       return false;
     }
@@ -195,7 +200,11 @@ export class ServerCall implements MessageReceiver {
       this.connection.hasReportedWrites = true;
     }
     noteAllocation(length);
-    this.call.sendMessage(message, () => this.onSent(length, onWritten));
+    if (!this.stream.headersSent) this.respond();
+    this.output.write(message, (error) => {
+      if (error) this.fail({ code: 'INTERNAL', message: "can't write a response" });
+      else this.onSent(length, onWritten);
+    });
     this.countOutput(length);
     this.countAnonymous(length + QUEUED_MESSAGE_BYTES);
     this.isFull = this.queuedBytes > HIGH_WATER_BYTES;
@@ -232,6 +241,7 @@ export class ServerCall implements MessageReceiver {
   }
 
   onMessage(bytes: Uint8Array): void {
+    if (!this.lendsMessages) BUFFERS.disown(bytes);
     if (!this.isOver) this.handler?.onMessage(bytes);
   }
 
@@ -271,6 +281,7 @@ export class ServerCall implements MessageReceiver {
     this.isClosed = true;
     this.connection.calls.delete(this);
     this.input.stop();
+    this.output.close();
     this.countOutput(-this.queuedBytes);
     this.releaseAnonymous();
     // A call that closes unfinished counts toward the rate limit on stream resets, even if its deadline expired.

@@ -44,6 +44,7 @@ export interface NodeLinkOwner {
   clusterId(): string;
   /** Operations can be added now, because the stream has opened or has free capacity again. */
   onRoom(link: NodeLink): void;
+  /** `bytes` are valid only during this call. */
   onMessage(link: NodeLink, bytes: Uint8Array): void;
   /** The stream closed. Operations that were sent but have no response may have arrived. */
   onLost(link: NodeLink, why: string): void;
@@ -79,7 +80,7 @@ export class NodeLink {
   carriedBytes = 0;
   private writtenBytes = 0;
   private stream: ClientStream | null = null;
-  private readonly writer = new PipelineRequestWriter();
+  private readonly writer: PipelineRequestWriter;
   private batchCount = 0;
   private batchBytes = 0;
   private batchLeftMs = 0;
@@ -106,6 +107,7 @@ export class NodeLink {
     /** The stream carries only one large operation (see stream-limits.ts). */
     readonly isTrial = false,
   ) {
+    this.writer = new PipelineRequestWriter(ports.transport.pool);
     // The session shows that the message has arrived, however long its operation takes.
     this.header.wantSession = isTrial;
   }
@@ -149,6 +151,7 @@ export class NodeLink {
     this.isFull = false;
     const isCurrent = (): boolean => stream === this.stream;
     const stream: ClientStream = this.ports.transport.openPipeline(this.address, {
+      borrowsMessages: true,
       onOpen: () => {
         if (!isCurrent()) return;
         this.known.isProven = true;
@@ -192,6 +195,7 @@ export class NodeLink {
   close(): void {
     this.stream?.close();
     this.stream = null;
+    this.flush(); // gives back the unsent message's buffer
     this.parts = new ReplyParts();
     this.state = 'idle';
     this.isSuspect = false;
@@ -285,6 +289,7 @@ export class NodeLink {
     const message = this.writer.finish();
     this.writtenBytes += message.length;
     if (this.stream !== null && !this.stream.write(message)) this.isFull = true;
+    this.ports.transport.pool?.give(message);
   }
 
   private setSession(session: SessionMessage): void {

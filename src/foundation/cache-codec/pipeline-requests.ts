@@ -3,7 +3,7 @@
  * the operations in a `TransactionOperation`, which all have the same layout. Unlike generated code, they don't
  * allocate per operation.
  */
-import { assert, EMPTY_BYTES } from '../base/index.js';
+import { assert, EMPTY_BYTES, type BufferPool } from '../base/index.js';
 import {
   bytesFieldBytes,
   flagFieldBytes,
@@ -46,7 +46,7 @@ const LONG_TAG_BYTES = 2;
  * have to be moved.
  */
 export class PipelineRequestWriter {
-  private readonly w = new WireWriter();
+  private readonly w: WireWriter;
   private operations = 0;
   /** The position at which the current operation must end. */
   private operationEnd = 0;
@@ -55,6 +55,11 @@ export class PipelineRequestWriter {
   private shard = 0;
   private isResolve = false;
   private isIndependent = false;
+
+  /** With a `pool`, the caller gives each message back to it. */
+  constructor(pool: BufferPool | null = null) {
+    this.w = new WireWriter(undefined, pool);
+  }
 
   /** The number of operations since `begin`. */
   get count(): number {
@@ -69,7 +74,7 @@ export class PipelineRequestWriter {
   /** Resets the writer and writes the header. Missing header fields are zero. */
   begin(header: Readonly<Partial<RequestHeader>>): void {
     const w = this.w;
-    w.reset();
+    w.discard();
     this.operations = 0;
     this.sequence = 0;
     this.lowestPending = 0;

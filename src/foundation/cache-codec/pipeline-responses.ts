@@ -3,7 +3,7 @@
  * `BatchGetResponse`, `BatchWriteResponse` and `TransactionResult`, which have the same layout but no hints or map
  * version. They don't allocate for successful results.
  */
-import { assert, EMPTY_BYTES, ERROR_REASONS } from '../base/index.js';
+import { assert, EMPTY_BYTES, ERROR_REASONS, type BufferPool } from '../base/index.js';
 import {
   bytesFieldBytes,
   flagFieldBytes,
@@ -38,9 +38,14 @@ const NO_ERROR = ERROR_MESSAGE.create();
 
 /** Writes a batch of results. Values are copied immediately. */
 export class PipelineResponseWriter {
-  private readonly w = new WireWriter();
+  private readonly w: WireWriter;
   private readonly failure: Draft<ErrorMessage> = ERROR_MESSAGE.create();
   private results = 0;
+
+  /** With a `pool`, the caller gives each message back to it, and calls `begin` to abandon one. */
+  constructor(pool: BufferPool | null = null) {
+    this.w = new WireWriter(undefined, pool);
+  }
 
   /** The number of results since `begin`, including errors. */
   get count(): number {
@@ -54,8 +59,13 @@ export class PipelineResponseWriter {
 
   /** Resets the writer. */
   begin(): void {
-    this.w.reset();
+    this.w.discard();
     this.results = 0;
+  }
+
+  /** Makes room for this many more bytes at once, because growing copies what has been written. */
+  reserve(bytes: number): void {
+    this.w.reserve(bytes);
   }
 
   /**

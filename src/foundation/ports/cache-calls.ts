@@ -3,7 +3,7 @@
  * directly in the simulator. Messages are passed as bytes, which foundation/cache-codec encodes and decodes. Calls on
  * one connection arrive in the order in which they were sent.
  */
-import type { ErrorReason } from '../base/index.js';
+import type { BufferPool, ErrorReason } from '../base/index.js';
 import type { Span } from './tracing.js';
 
 export type CacheUnaryMethod =
@@ -50,6 +50,8 @@ export interface MessageStream {
   readonly correlationId?: string;
   /** The gRPC call's `traceparent` metadata. */
   readonly traceParent?: string;
+  /** If set, messages may be in this pool's buffers, because `write` holds or copies them. */
+  readonly pool?: BufferPool;
   /**
    * Queues one message, which must not be modified afterward. Returns false if the queue is full, in which case the
    * caller must wait for `onDrain`.
@@ -65,7 +67,7 @@ export interface MessageStream {
 }
 
 export interface MessageStreamHandler {
-  /** Receives one message. The handler takes ownership of the bytes. */
+  /** Receives one message, which never changes. A `pipeline` holds it to keep it, and any other handler owns it. */
   onMessage(bytes: Uint8Array): void;
   /** Bytes have arrived that `onMessage` can't be called with yet. */
   onMessagePart?(): void;
@@ -80,7 +82,7 @@ export interface CacheHandler {
   /**
    * Handles one unary call. `deadlineMs` is the time until the gRPC deadline, or Infinity if there is none.
    * `traceParent` is the call's `traceparent` metadata. Returns a function to call if the client cancels. `reply` is
-   * called exactly once unless the call is canceled first.
+   * called exactly once unless the call is canceled first. `request` is only lent. With a `pool`, so is the response.
    */
   unary(
     method: CacheUnaryMethod,
@@ -88,6 +90,7 @@ export interface CacheHandler {
     deadlineMs: number,
     reply: (failure: CacheFailure | null, response: Uint8Array | null, onWritten?: WriteListener) => void,
     traceParent?: string,
+    pool?: BufferPool,
   ): () => void;
   pipeline(stream: MessageStream): MessageStreamHandler;
   watch(stream: MessageStream): MessageStreamHandler;

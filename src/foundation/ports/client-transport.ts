@@ -3,7 +3,7 @@
  * encoded as defined in proto/quorate/v1/cache.proto (see foundation/cache-codec). Handlers are never called
  * synchronously from a call that the SDK makes.
  */
-import type { ErrorReason } from '../base/index.js';
+import type { BufferPool, ErrorReason } from '../base/index.js';
 
 /** A client's credentials: either a user and password, or a token. */
 export interface LoginOptions {
@@ -22,12 +22,14 @@ export interface TransportFailure {
 }
 
 export interface ClientStreamHandler {
+  /** If true, `onMessage` needs a message only until it returns, and a `Pipeline` stream may then reuse the buffer. */
+  readonly borrowsMessages?: boolean;
   /**
    * The node has accepted the stream. This is called once, before any other callback. If the stream fails before it is
    * accepted, only `onEnd` is called. A caller that waits for `onOpen` before writing then knows that nothing was sent.
    */
   onOpen(): void;
-  /** Receives one complete message. The handler takes ownership of the bytes. */
+  /** Receives one complete message. The handler takes ownership of the bytes, unless it `borrowsMessages`. */
   onMessage(bytes: Uint8Array): void;
   /** The stream can accept messages again after `write` returned false. */
   onDrain(): void;
@@ -46,6 +48,8 @@ export interface ClientStream {
 }
 
 export interface ClientTransport {
+  /** If set, a stream whose handler `borrowsMessages` accepts messages in this pool's buffers, and holds or copies them. */
+  readonly pool?: BufferPool;
   /**
    * Opens a `Cache.Pipeline` stream to HOST:PORT. Messages can be written immediately and are queued until connected.
    */

@@ -7,7 +7,8 @@
  * can be decoded.
  */
 import { assert } from '../assert.js';
-import { ByteWriter } from '../bytes.js';
+import type { BufferPool } from '../buffer-pool.js';
+import { ByteWriter, EMPTY_BYTES } from '../bytes.js';
 import { keepShape } from '../shapes.js';
 
 /** The supported wire types. Groups aren't supported. */
@@ -183,8 +184,17 @@ const doubleBytes = new Uint8Array(8);
 const doubleView = new DataView(doubleBytes.buffer);
 
 export class WireWriter extends ByteWriter {
-  constructor(capacityBytes = CAPACITY_BYTES) {
-    super(capacityBytes);
+  /** The buffer that a writer with a pool has between its messages. It isn't pooled. */
+  private readonly restingBuffer: Uint8Array;
+
+  /** With a `pool`, a message that outgrows `capacityBytes` is written to its buffers, until `detach` or `discard`. */
+  constructor(
+    capacityBytes = CAPACITY_BYTES,
+    private readonly messagePool: BufferPool | null = null,
+  ) {
+    super(messagePool === null ? capacityBytes : 0, messagePool);
+    if (messagePool !== null) this.buffer = new Uint8Array(capacityBytes);
+    this.restingBuffer = messagePool === null ? EMPTY_BYTES : this.buffer;
   }
 
   tag(field: number, wireType: number): this {
@@ -245,17 +255,25 @@ export class WireWriter extends ByteWriter {
     this.length += extra;
   }
 
-  /** Returns the message as bytes that the caller then owns, and empties the writer. */
+  /** Returns the message, and empties the writer. The caller owns the bytes, and gives them to the writer's pool. */
   detach(): Uint8Array {
-    const length = this.length;
-    if (length <= COPIED_BYTES_MAX) {
+    const { length, messagePool } = this;
+    if (messagePool === null ? length <= COPIED_BYTES_MAX : this.buffer === this.restingBuffer) {
       this.length = 0;
       return this.buffer.slice(0, length);
     }
     const whole = this.view();
     this.reset();
-    this.buffer = new Uint8Array(CAPACITY_BYTES);
+    this.buffer = messagePool === null ? new Uint8Array(CAPACITY_BYTES) : this.restingBuffer;
     return whole;
+  }
+
+  /** Empties the writer, and gives back what it has taken from its pool. */
+  discard(): void {
+    this.length = 0;
+    if (this.messagePool === null || this.buffer === this.restingBuffer) return;
+    this.messagePool.give(this.buffer);
+    this.buffer = this.restingBuffer;
   }
 
   /** Writes a non-negative safe integer without validating it. */

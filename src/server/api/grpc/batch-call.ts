@@ -8,12 +8,13 @@
  */
 import {
   assert,
+  BUFFERS,
   count,
   ByteReader,
-  ByteWriter,
   encodeUtf8,
   type MonoMs,
 } from '../../../foundation/base/index.js';
+import { WireWriter } from '../../../foundation/base/protobuf/index.js';
 import {
   OperationKind,
   PipelineRequestReader,
@@ -79,7 +80,7 @@ export class BatchCall extends UnaryCall<BatchMethod> {
   private items: Item[] = [];
   /** Maps each command's token to the items that its result covers, in order. */
   private commands = new Map<number, readonly Item[]>();
-  private results = new ByteWriter(256);
+  private readonly results = new WireWriter(256, BUFFERS);
   private startedMs: MonoMs = 0;
 
   constructor(deps: CallDeps, method: BatchMethod, options: UnaryCallOptions) {
@@ -192,7 +193,7 @@ export class BatchCall extends UnaryCall<BatchMethod> {
   }
 
   restart(): void {
-    this.results = new ByteWriter(256);
+    this.results.discard();
     for (const items of this.commands.values()) for (const item of items) item.rejection = null;
   }
 
@@ -202,8 +203,9 @@ export class BatchCall extends UnaryCall<BatchMethod> {
     const of = this.method === 'BatchGet' ? ValueOf.read : ValueOf.write;
     const rejection = checkValue(deps.limits, this.guard.output, of, results.length);
     if (rejection !== null) for (const item of items) item.rejection ??= rejection;
-    const response = new PipelineResponseWriter();
+    const response = new PipelineResponseWriter(this.options.pool);
     response.begin();
+    response.reserve(results.length + items.length * RESULT_BYTES);
     const nowMs = deps.clock.monoMs();
     for (const item of items) {
       if (item.rejection !== null) outcome.reject(item.rejection);
@@ -230,6 +232,7 @@ export class BatchCall extends UnaryCall<BatchMethod> {
 
   protected override end(): void {
     super.end();
+    this.results.discard();
     this.commands = new Map();
     this.items = [];
   }

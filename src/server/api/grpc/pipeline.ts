@@ -18,6 +18,7 @@
  */
 import {
   assert,
+  BUFFERS,
   copyBytes,
   EMPTY_BYTES,
   ERROR_REASONS,
@@ -101,6 +102,7 @@ const QUICK_OPERATIONS_PER_TIMING = 32;
 const QUICK_BYTES_MAX = 4096;
 /** A larger response is announced (`PipelineResponse.next_bytes`). */
 const ANNOUNCED_BYTES_MIN = 2 * RESPONSE_BYTES_FLUSH;
+const LEADING_VALUE_BYTES_MIN = RESPONSE_BYTES_FLUSH / 8;
 /** The SDK turns to another node after a second without a response. */
 const HEARTBEAT_MS = 300;
 
@@ -120,7 +122,7 @@ export class Pipeline
   private isHalfClosed = false;
   private readonly flow: StreamFlowControl;
   private readonly reader = new PipelineRequestReader();
-  private readonly responses = new PipelineResponseWriter();
+  private readonly responses: PipelineResponseWriter;
   private readonly runner: OperationRunner;
   private readonly pending = new PendingOperations(this);
   private readonly cleanup: SessionCleanup;
@@ -130,14 +132,15 @@ export class Pipeline
   private readonly order = new SessionOrder(() => this.deps.metrics.requeued());
   readonly wake = (): void => this.deps.turns.schedule(this);
   /**
-   * The messages queued after the current one. There are at most one or two, because a paused stream delivers no more.
+   * The held messages after the current one. There are at most one or two, because a paused stream delivers no more.
    */
-  private inbox: Uint8Array[] = [];
+  private readonly inbox: Uint8Array[] = [];
+  /** The held message whose operations are being read. They must not keep views of it. */
+  private message: Uint8Array | null = null;
   /** True if reading stopped only because this event loop turn's work budget was used up. */
   private waitsForTurn = false;
   /** Whether the current operation waits, or has waited, for the `FunctionLease`. Later operations stay behind it. */
   private leaseWait: 'none' | 'waiting' | 'over' = 'none';
-  private isInMessage = false;
   private nowMs: MonoMs = 0;
   /** See `MessageStream.span`. */
   private readonly requestSpan: Span | null | undefined;
@@ -166,6 +169,7 @@ export class Pipeline
   ) {
     guard.streams.add(this.onLoginEnded);
     this.requestSpan = stream.span;
+    this.responses = new PipelineResponseWriter(stream.pool);
     this.runner = new OperationRunner(deps, guard, CALL, this);
     this.cleanup = new SessionCleanup(deps);
     this.blocking = new PipelineBlocking(deps.limits);
@@ -195,12 +199,17 @@ export class Pipeline
     return this.phase === 'ended' || this.phase === 'closed';
   }
 
+  private get isInMessage(): boolean {
+    return this.message !== null;
+  }
+
   // Stream events.
 
   onMessage(bytes: Uint8Array): void {
     if (this.phase !== 'open') return;
     this.deps.metrics.bytesIn.inc(bytes.length);
     this.arrivingSinceMs = NaN;
+    BUFFERS.hold(bytes);
     this.inbox.push(bytes);
     if (this.flow.isReading) this.readOperations();
   }
@@ -294,7 +303,7 @@ export class Pipeline
           if (message === undefined) return this.flow.resume();
           this.beginMessage(message);
         }
-        if (this.leaseWait === 'none') this.isInMessage = this.reader.next();
+        if (this.leaseWait === 'none') this.nextOperation();
       } catch (error) {
         if (!(error instanceof MalformedMessage)) throw error;
         return this.fail('INVALID_ARGUMENT', `malformed message: ${error.message}`);
@@ -327,7 +336,14 @@ export class Pipeline
     );
   }
 
+  private nextOperation(): void {
+    if (this.message === null || this.reader.next()) return;
+    BUFFERS.give(this.message);
+    this.message = null;
+  }
+
   private beginMessage(message: Uint8Array): void {
+    this.message = message;
     const { header } = this.reader.reset(message);
     const { runner, cleanup, guard } = this;
     const rejection = runner.beginMessage(header, this.nowMs, Infinity);
@@ -576,8 +592,8 @@ export class Pipeline
     const { outcome } = deps;
     // Writing may evict this client. `drop` would then audit a running operation as abandoned, and `finish` once more.
     operation.stage = 'replying';
-    // Send a large value by itself, because two may not fit in a message.
-    if (outcome.valueEnd - outcome.valueStart > RESPONSE_BYTES_FLUSH) this.flush();
+    // A large value starts a message. Two may not fit in one, and growing the message would copy its values again.
+    if (outcome.valueEnd - outcome.valueStart > LEADING_VALUE_BYTES_MIN) this.flush();
     const isStored = operation.valueKind === ValueOf.sessionWrite;
     if (lastPart > 0) operation.valueKind = null;
     const error = this.runner.finish(operation, resultBytes, deps.clock.monoMs());
@@ -585,7 +601,8 @@ export class Pipeline
     if (isShardKind(kind) && outcome.bytes !== null)
       responses.resultOfShard(id, kind, outcome.applied, outcome.bytes, lastPart);
     else deps.encoder.writeOutcome(responses, id, outcome, shard);
-    if (!this.hasEnded) deps.turns.schedule(this);
+    if (this.hasEnded) responses.begin();
+    else deps.turns.schedule(this);
     return error;
   }
 
@@ -704,6 +721,7 @@ export class Pipeline
     responses.begin();
     deps.metrics.bytesOut.inc(bytes.length);
     this.flow.write(bytes, this.window.pops?.onSending());
+    this.stream.pool?.give(bytes);
   }
 
   /** Ends the stream with an error. The client can't know the outcome of the pending operations. */
@@ -725,8 +743,10 @@ export class Pipeline
     this.blocking.close();
     this.window.close();
     this.pending.clear();
-    this.inbox = [];
-    this.isInMessage = false;
+    for (const message of this.inbox.splice(0)) BUFFERS.give(message);
+    // The stream may end in the middle of an operation, which goes on reading its message.
+    if (this.message !== null) BUFFERS.disown(this.message);
+    this.message = null;
     this.forwardedShards.clear();
     this.responses.begin();
   }

@@ -1,25 +1,20 @@
 /** A node's gRPC front end. It creates a handler for each call and stream, and holds their shared state. */
 import {
   assert,
-  ByteWriter,
-  copyBytes,
+  BUFFERS,
   InFlightMap,
   WRITE_GRACE_MS,
   type ErrorReason,
   type MetricsRegistry,
 } from '../../../foundation/base/index.js';
+import { WireWriter } from '../../../foundation/base/protobuf/index.js';
 import {
   MalformedMessage,
   type SessionMessage,
   UNARY_RESPONSES,
   type ReadCounts,
 } from '../../../foundation/cache-codec/index.js';
-import {
-  Request,
-  SCRATCH_BYTES_KEPT_MAX,
-  type CommandGateway,
-  type SessionGrants,
-} from '../../gateway/port.js';
+import { Request, type CommandGateway, type SessionGrants } from '../../gateway/port.js';
 import { type ClusterDirectory } from '../../../foundation/topology/index.js';
 import { SESSION_LIFETIME_MS, SessionFieldsSlot } from '../../../shard/protocol/index.js';
 import {
@@ -48,8 +43,11 @@ import type { Rejection } from './operation.js';
 import { Pipeline, type PipelineDeps } from './pipeline.js';
 import { ShardMapCalls } from './shard-map-calls.js';
 import { SingleCall } from './single-call.js';
-import type { Reply, UnaryCall } from './unary-call.js';
+import type { UnaryCall, UnaryCallOptions } from './unary-call.js';
 import { Watches, type WatchesDeps } from './watches.js';
+
+/** A larger command is encoded in a pooled buffer, which goes back at the end of the turn. */
+const SCRATCH_BYTES = 8 * 1024;
 
 export interface CacheServerDeps {
   readonly gateway: CommandGateway;
@@ -119,7 +117,7 @@ class Server implements CacheServer, PipelineDeps {
   readonly sessionFields = new SessionFieldsSlot();
   readonly turns: StreamTurns;
   readonly blockingCalls: BlockingCalls;
-  scratch = new ByteWriter(1024);
+  readonly scratch = new WireWriter(SCRATCH_BYTES, BUFFERS);
   readonly request = new Request();
 
   private readonly calls = new InFlightMap<object, UnaryCall>();
@@ -127,6 +125,7 @@ class Server implements CacheServer, PipelineDeps {
   private readonly largeCalls: LargeCalls;
   private readonly maps: ShardMapCalls;
   private readonly watches: Watches;
+  private readonly onCallOver = (call: UnaryCall): void => void this.calls.delete(call);
   private acceptsStreams = true;
   private onAllClosed: (() => void) | null = null;
 
@@ -147,7 +146,7 @@ class Server implements CacheServer, PipelineDeps {
       gateway,
       clock: deps.clock,
       timers,
-      afterTurn: () => this.shrinkScratch(),
+      afterTurn: () => this.scratch.discard(),
     });
     this.blockingCalls = new BlockingCalls(gateway, deps.clock, timers, deps.limits);
     this.largeCalls = new LargeCalls(this.turns, deps.clock);
@@ -176,10 +175,12 @@ class Server implements CacheServer, PipelineDeps {
 
   handlerFor(guard: OperationGuard): CacheHandler {
     return {
-      unary: (method, request, deadlineMs, reply, traceParent = '') =>
-        request.length <= SMALL_CALL_BYTES_MAX
-          ? this.unary(guard, method, request, deadlineMs, reply, traceParent)
-          : this.largeUnary(guard, method, request, deadlineMs, reply, traceParent),
+      unary: (method, request, deadlineMs, reply, traceParent = '', pool) => {
+        const options = { guard, traceParent, reply, pool: pool ?? null, onOver: this.onCallOver };
+        return request.length <= SMALL_CALL_BYTES_MAX
+          ? this.unary(method, request, deadlineMs, options)
+          : this.largeUnary(method, request, deadlineMs, options);
+      },
       pipeline: (stream) => this.pipeline(guard, stream),
       watch: (stream) => {
         if (this.trace.isOn) guard.traceCall(this.trace, 'Watch');
@@ -190,18 +191,16 @@ class Server implements CacheServer, PipelineDeps {
   }
 
   private largeUnary(
-    guard: OperationGuard,
     method: CacheUnaryMethod,
     request: Uint8Array,
     deadlineMs: number,
-    reply: Reply,
-    traceParent: string,
+    options: UnaryCallOptions,
   ): () => void {
     const cancel = this.largeCalls.add(request, (bytes, waitedMs) =>
-      this.unary(guard, method, bytes, deadlineMs - waitedMs, reply, traceParent),
+      this.unary(method, bytes, deadlineMs - waitedMs, options),
     );
     if (cancel === null)
-      reply(
+      options.reply(
         this.encoder.callFailure('OVERLOADED', 'the node has too many large requests queued; retry later'),
         null,
       );
@@ -209,13 +208,12 @@ class Server implements CacheServer, PipelineDeps {
   }
 
   private unary(
-    guard: OperationGuard,
     method: CacheUnaryMethod,
     request: Uint8Array,
     deadlineMs: number,
-    reply: Reply,
-    traceParent: string,
+    options: UnaryCallOptions,
   ): () => void {
+    const { guard, reply } = options;
     this.metrics.bytesIn.inc(request.length);
     if (this.trace.isOn) guard.traceCall(this.trace, method, request.length);
     if (this.onAllClosed !== null) {
@@ -230,8 +228,6 @@ class Server implements CacheServer, PipelineDeps {
       reply(null, UNARY_RESPONSES.OpenSession.encode(this.grantSession()));
       return ignore;
     }
-    const onOver = (ended: UnaryCall): void => void this.calls.delete(ended);
-    const options = { guard, traceParent, reply, onOver };
     const call =
       method === 'BatchGet' || method === 'BatchWrite'
         ? new BatchCall(this, method, options)
@@ -247,7 +243,7 @@ class Server implements CacheServer, PipelineDeps {
       reply(this.encoder.callFailure('INVALID_ARGUMENT', `malformed request: ${error.message}`), null);
       return ignore;
     }
-    this.shrinkScratch();
+    this.scratch.discard();
     return () => call.cancel();
   }
 
@@ -352,10 +348,6 @@ class Server implements CacheServer, PipelineDeps {
     this.limitHits.failures.onCallFailed(reason);
     this.deps.logger.debug('call failed', { call, reason, correlationId });
   }
-
-  private shrinkScratch(): void {
-    if (this.scratch.buffer.length > SCRATCH_BYTES_KEPT_MAX) this.scratch = new ByteWriter(1024);
-  }
 }
 
 function ignore(): void {
@@ -428,12 +420,17 @@ class LargeCalls implements TurnTaker {
   add(request: Uint8Array, start: Start): Cancel | null {
     if (this.waiting.size === 0 && !this.turns.isWorkDone) return this.run(request, start, 0);
     if (this.waiting.size > 0 && this.waitingBytes + request.length > WAITING_BYTES_MAX) return null;
-    const copy = copyBytes(request);
+    const copy = BUFFERS.copy(request);
     const sinceMs = this.clock.monoMs();
-    let cancel: Cancel = () => this.remove(call);
+    let cancel: Cancel = () => {
+      if (this.remove(call)) BUFFERS.give(copy);
+    };
     const call: WaitingCall = {
       bytes: copy.length,
-      start: () => void (cancel = this.run(copy, start, this.clock.monoMs() - sinceMs)),
+      start: () => {
+        cancel = this.run(copy, start, this.clock.monoMs() - sinceMs);
+        BUFFERS.give(copy);
+      },
     };
     this.waiting.add(call);
     this.waitingBytes += call.bytes;
@@ -449,8 +446,10 @@ class LargeCalls implements TurnTaker {
     }
   }
 
-  private remove(call: WaitingCall): void {
-    if (this.waiting.delete(call)) this.waitingBytes -= call.bytes;
+  private remove(call: WaitingCall): boolean {
+    const wasWaiting = this.waiting.delete(call);
+    if (wasWaiting) this.waitingBytes -= call.bytes;
+    return wasWaiting;
   }
 
   private run(request: Uint8Array, start: Start, waitedMs: number): Cancel {

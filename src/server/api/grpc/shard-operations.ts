@@ -6,6 +6,7 @@ import { ACTIONS, KeyUse, type AuditEvent, visiblePlacements } from '../../acces
 import {
   ByteReader,
   ByteWriter,
+  copyBytes,
   CLUSTER_VERSION_8,
   PieceKind,
   PlacementHint,
@@ -326,7 +327,7 @@ export class ShardOperation {
     if (comparisons.length + step.count === 0 && writer === 0) return EMPTY_TRANSACTION;
     if (Math.max(comparisons.length, step.count) > TRANSACTION_COMMANDS_MAX) return TOO_MANY_STEPS;
     this.database = database;
-    this.keys.push(routedBy);
+    this.keys.push(copyBytes(routedBy));
     this.isOnAllKeys = comparisons.length + step.count === 0;
     if (!this.isOnAllKeys) this.slot = deps.gateway.placements.slotOf(database, routedBy);
     const denial =
@@ -345,7 +346,7 @@ export class ShardOperation {
     if (writer !== 0) putWriter(w, writer);
     for (const { key, version } of comparisons) {
       if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
-      this.keys.push(key);
+      this.keys.push(copyBytes(key));
       const rejection = guard.admit(this.request, readOf(key), key, nowMs);
       if (rejection !== null) return rejection;
       putWatchedKey(w, database, version, key);
@@ -362,7 +363,7 @@ export class ShardOperation {
       const { keyStart, keyEnd } = step;
       let { kind } = step;
       let flags = resultFlags(step);
-      this.keys.push(body.subarray(keyStart, keyEnd));
+      this.keys.push(copyBytes(body, keyStart, keyEnd));
       this.hasVersions ||= !isRead && (step.withMeta || step.envelopeOnly || comparesVersion(kind));
       const pieceKind =
         kind === OperationKind.set ? (pieceKinds[this.steps.length] ?? PieceKind.none) : PieceKind.none;
@@ -442,7 +443,7 @@ export class ShardOperation {
   private checkRenamed(key: Uint8Array, nowMs: MonoMs): Rejection | null {
     const { guard, request } = this;
     if (key.length > KEY_BYTES_MAX) return KEY_TOO_LARGE;
-    this.keys.push(key);
+    this.keys.push(copyBytes(key));
     const deletion = { ...readOf(key), kind: OperationKind.delete };
     const rejection =
       guard.admit(request, readOf(key), key, nowMs) ?? guard.admit(request, deletion, key, nowMs);

@@ -4,9 +4,10 @@
  */
 import {
   assert,
+  BUFFERS,
   copyBytes,
   EMPTY_BYTES,
-  SMALL_INPUT_BYTES,
+  type BufferPool,
   type MonoMs,
 } from '../../../foundation/base/index.js';
 import { WireWriter } from '../../../foundation/base/protobuf/index.js';
@@ -37,6 +38,8 @@ export type SingleMethod = Exclude<
 
 /** The token of the call's only request. */
 const TOKEN = 0;
+/** Room for everything in a response other than its value. */
+const RESPONSE_FIELDS_BYTES = 64;
 
 /** Decodes a request. Throws `MalformedMessage` if it can't be parsed. */
 function readRequest(method: SingleMethod, bytes: Uint8Array): UnaryOperation {
@@ -90,12 +93,14 @@ function requestOf(
   return Object.assign(new UnaryOperation(kind, header, value, expiry).withKey(key), fields);
 }
 
-function writeResponse(method: SingleMethod, outcome: OperationOutcome): Uint8Array {
+function writeResponse(method: SingleMethod, outcome: OperationOutcome, pool: BufferPool | null): Uint8Array {
   const { found, applied, version, number, ttlMs } = outcome;
   switch (method) {
     case 'Get': {
       const value = outcome.bytes?.subarray(outcome.valueStart, outcome.valueEnd) ?? EMPTY_BYTES;
-      return UNARY_RESPONSES.Get.encode({ found, value, version, ttlMs });
+      const w = writerFor(value, pool);
+      UNARY_RESPONSES.Get.writeFields(w, { found, value, version, ttlMs });
+      return w.detach();
     }
     case 'Set':
     case 'CompareAndSet':
@@ -109,12 +114,19 @@ function writeResponse(method: SingleMethod, outcome: OperationOutcome): Uint8Ar
     case 'Persist':
       return UNARY_RESPONSES.Persist.encode({ found, applied });
     case 'Call': {
-      const w = new WireWriter(outcome.valueEnd + 16);
+      const reply = outcome.bytes ?? EMPTY_BYTES;
+      const w = writerFor(reply, pool);
       w.u8(CallResponseTag.reply);
-      w.delimited(outcome.bytes ?? EMPTY_BYTES);
-      return w.view();
+      w.delimited(reply);
+      return w.detach();
     }
   }
+}
+
+function writerFor(value: Uint8Array, pool: BufferPool | null): WireWriter {
+  const w = new WireWriter(RESPONSE_FIELDS_BYTES, pool);
+  w.reserve(value.length + RESPONSE_FIELDS_BYTES);
+  return w;
 }
 
 export class SingleCall extends UnaryCall<SingleMethod> implements BlockingCallOwner {
@@ -137,10 +149,9 @@ export class SingleCall extends UnaryCall<SingleMethod> implements BlockingCallO
 
   start(bytes: Uint8Array, callMs: number): void {
     const request = readRequest(this.method, bytes);
-    const { header, bytes: key, value, command } = request;
+    const { header, bytes: key, command } = request;
     const operation = this.operation.begin(request, this.deps.clock.monoMs());
-    // A view would keep a large request in memory until the call finishes.
-    operation.key = value.length > SMALL_INPUT_BYTES ? copyBytes(key) : key;
+    operation.key = copyBytes(key);
     const rejection = this.begin(header, operation.startedMs, callMs);
     if (command === null) this.context.span?.setKey(key);
     if (rejection === null) this.run(request, false);
@@ -169,6 +180,8 @@ export class SingleCall extends UnaryCall<SingleMethod> implements BlockingCallO
   }
 
   private waitForLease(request: UnaryOperation): void {
+    // The arguments are views of the request.
+    for (const argument of request.command?.args ?? []) BUFFERS.disown(argument);
     this.deps.scripts.functions.lease.wait(() => {
       if (!this.isOver) this.run(request, true);
     });
@@ -195,7 +208,7 @@ export class SingleCall extends UnaryCall<SingleMethod> implements BlockingCallO
     const { failure, message, suggestedLeader } = outcome;
     if (failure !== null)
       return this.fail(encoder.callFailure(failure, message, this.operation.shard, suggestedLeader));
-    const response = writeResponse(this.method, outcome);
+    const response = writeResponse(this.method, outcome, this.options.pool);
     this.window.pops?.onEncoded(TOKEN);
     this.respond(response, error, this.window.pops?.onSending());
   }

@@ -1,5 +1,5 @@
 /** What a call with one operation and a batch have in common: one header, one span and one reply. */
-import type { ErrorReason, MonoMs } from '../../../foundation/base/index.js';
+import type { BufferPool, ErrorReason, MonoMs } from '../../../foundation/base/index.js';
 import type { RequestHeader } from '../../../foundation/cache-codec/index.js';
 import type { CacheFailure, CacheUnaryMethod, WriteListener } from '../../../foundation/ports/index.js';
 import { ClientQueue, type GatewayClient, type ReplyRoom } from '../../gateway/port.js';
@@ -28,6 +28,8 @@ export interface UnaryCallOptions {
   /** From the call's metadata. The request's header overrides it. */
   readonly traceParent: string;
   readonly reply: Reply;
+  /** The pool for the response, if `reply` only borrows it. */
+  readonly pool: BufferPool | null;
   /** Called once, when the call finishes. */
   readonly onOver: (call: UnaryCall) => void;
 }
@@ -44,7 +46,7 @@ export abstract class UnaryCall<Method extends CacheUnaryMethod = CacheUnaryMeth
   constructor(
     protected readonly deps: CallDeps,
     protected readonly method: Method,
-    private readonly options: UnaryCallOptions,
+    protected readonly options: UnaryCallOptions,
   ) {
     this.guard = options.guard;
     this.runner = new OperationRunner(deps, this.guard, method);
@@ -56,7 +58,7 @@ export abstract class UnaryCall<Method extends CacheUnaryMethod = CacheUnaryMeth
 
   /**
    * Starts the call. Throws `MalformedMessage` if the request can't be parsed, in which case nothing has been
-   * submitted.
+   * submitted. `bytes` are valid only during this call.
    */
   abstract start(bytes: Uint8Array, callMs: number): void;
 
@@ -99,6 +101,7 @@ export abstract class UnaryCall<Method extends CacheUnaryMethod = CacheUnaryMeth
     this.deps.metrics.bytesOut.inc(response.length);
     this.end();
     this.options.reply(null, response, onWritten);
+    this.options.pool?.give(response);
     this.context.span?.endWithReply(error);
   }
 
