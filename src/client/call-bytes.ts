@@ -20,6 +20,8 @@ export function allocateForCall(count: number): Uint8Array {
 }
 
 export function copyForCall(source: Uint8Array): Uint8Array {
+  // This constructor doesn't fill its memory with zeros first.
+  if (source.length > SHARED_BYTES_MAX) return new Uint8Array(source);
   const copy = allocateForCall(source.length);
   copy.set(source);
   return copy;

@@ -4,7 +4,6 @@
  */
 import {
   concatBytes,
-  copyBytes,
   decodeExactUtf8,
   encodeUtf8,
   equalBytes,
@@ -160,15 +159,12 @@ function isForeignPlain(prototype: unknown): boolean {
 }
 
 /**
- * Decodes a value in the given form. The `bytes` form returns a copy, because a view would keep the whole response
- * message in memory.
+ * Decodes a value in the given form. The `bytes` form returns a copy, because the response's buffer is
+ * used again.
  */
 export function decodeValue(bytes: Uint8Array, form: 'bytes' | 'string' | 'json'): unknown {
-  return (form === 'bytes' ? copyBytes : form === 'string' ? decodeString : decodeJson)(
-    bytes,
-    0,
-    bytes.length,
-  );
+  if (form === 'bytes') return new Uint8Array(bytes);
+  return (form === 'string' ? decodeString : decodeJson)(bytes, 0, bytes.length);
 }
 
 /** Throws WRONG_TYPE if the bytes aren't valid UTF-8. */

@@ -55,7 +55,15 @@ export function toStored(
 ): string | Uint8Array {
   if (form === undefined && typeof value === 'string' && isBareString(value)) return value;
   if (form === 'bytes' && isBytes(value) && !hasEnvelope(value)) return copyForCall(value);
-  const { codec, isCompressed, payload, mayOmitEnvelope = false } = encodeInForm(formats, value, form, name);
+  // Writing the envelope copies the bytes.
+  const {
+    codec,
+    isCompressed,
+    payload,
+    mayOmitEnvelope = false,
+  } = (form ?? 'bytes') === 'bytes' && isBytes(value)
+    ? coded('bytes', value, false)
+    : encodeInForm(formats, value, form, name);
   if (form === 'raw') return payload;
   // Adding fields to a spread object would take longer than the rest of the call.
   return encodeEntry({
@@ -126,7 +134,7 @@ export function payloadOf(
   return isCompressed ? formats.inflate(payload, bytesMax) : payload;
 }
 
-/** Decodes a value of any built-in codec. Throws WRONG_TYPE. */
+/** Decodes a value of any built-in codec. The result shares no memory with the entry. Throws WRONG_TYPE. */
 export function decodeInForm(formats: ValueFormats, entry: CodedValue, form: ValueForm | undefined): unknown {
   const { codec } = entry;
   try {

@@ -54,6 +54,7 @@ type SetOptions = WriteOptions & FormOptions;
 /** Returns the remaining TTL. */
 const TTL_READER: LiveReader<number | undefined> = {
   missing: () => undefined,
+  borrowsEntry: true,
   bare: (_bytes, _version, freshMs) => freshMs,
   enveloped: (_entry, _version, freshMs) => freshMs,
 };
@@ -93,6 +94,7 @@ export class KeyOperations implements KeyClient {
       });
       return liveCall<Entry<T> | undefined>(this.deps, key, options, {
         missing: () => undefined,
+        borrowsEntry: true,
         bare: (bytes, ...meta) => entryOf(values.bare(bytes, ...meta), ...meta),
         enveloped: (entry, ...meta) => entryOf(values.enveloped(entry, ...meta), ...meta),
       });
@@ -269,6 +271,7 @@ export class KeyOperations implements KeyClient {
 
   private createReader(form: ValueForm | undefined): LiveReader<unknown> {
     const reader: LiveReader<unknown> = {
+      borrowsEntry: true,
       missing: () => undefined,
       bare: (bytes) => decodeBare(bytes, form),
       enveloped: (entry) => decodeInForm(this.deps.formats, entry, form),

@@ -41,6 +41,8 @@ export function entryStateOf(
  * Turns what a read found into the caller's result. `version` is the key's version, even if the key counts as missing.
  */
 export interface LiveReader<T> {
+  /** If true, `enveloped` keeps no view of the entry's bytes, so they needn't be copied for it. */
+  readonly borrowsEntry?: boolean;
   missing(version: number): T;
   /**
    * Called for a value without an envelope (the SDK's header with metadata such as tags). `bytes` is a view that is
@@ -132,13 +134,15 @@ function replyReaderOf<T, Later>(
     if (!found) return reader.missing(0);
     const stored = bytes.subarray(valueStart, valueEnd);
     if (!hasEnvelope(stored) || options?.as === 'raw') return reader.bare(stored, version, ttlMs || Infinity);
-    const entry = parseEntry(copyBytes(bytes, valueStart, valueEnd));
+    const isBorrowed = reader.borrowsEntry === true;
+    let entry = parseEntry(isBorrowed ? stored : copyBytes(stored));
     if (entry.kind !== EntryKind.value) return reader.missing(version);
     const resultOf = (tags: readonly TagState[]): T => {
       const { state, freshMs } = entryStateOf(entry, ttlMs || null, tags);
       return state === 'fresh' ? reader.enveloped(entry, version, freshMs) : reader.missing(version);
     };
     if (entry.tags.length === 0) return resultOf([]);
+    if (isBorrowed) entry = parseEntry(copyBytes(stored));
     return defer(async () => {
       const check = started ?? new TagCheck(deps, decodeUtf8(key), { ...options, ...remaining });
       return resultOf(await check.statesOf(entry.tags, version));

@@ -8,7 +8,7 @@ const SDK_FILES = [
   /^src\/(foundation\/(base|ports|topology)|client)\//,
   /^src\/foundation\/cache-codec\//,
   /^src\/adapters\/(sdk\/.*|system|tcp\/(address|buffers))\.ts$/,
-  /^src\/adapters\/grpc\/(channels|client-transport|open-channel)\.ts$/,
+  /^src\/adapters\/grpc\/(channels|client-(internals|messages|transport)|message-output|open-channel)\.ts$/,
   /^src\/adapters\/(dns\/.*|platform\/(operating-system|resolver-files))\.ts$/,
   /^src\/adapters\/tls\/(certificate.*|client-tls)\.ts$/,
 ];

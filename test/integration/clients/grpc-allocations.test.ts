@@ -1,0 +1,171 @@
+/**
+ * Counts the new `ArrayBuffer` bytes and the copied bytes for each byte of a large value, in the SDK and in a node's gRPC
+ * listener. Node.js reads an HTTP/2 connection into new buffers, so each received byte costs one new byte.
+ */
+import { once } from 'node:events';
+import http2 from 'node:http2';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
+import {
+  createNodes,
+  Sandbox,
+  until,
+  untilReady,
+  type ServerNode,
+} from '../../../chaos/processes/process-cluster.js';
+import { BUFFERS, encodeUtf8 } from '../../../src/foundation/base/index.js';
+import {
+  CacheExpiryKind,
+  PipelineRequestWriter,
+  UNARY_REQUESTS,
+} from '../../../src/foundation/cache-codec/index.js';
+import { connect, type CacheClient } from '../../../src/roots/sdk.js';
+import { testCluster } from '../../../src/roots/testing.js';
+import { bytesAllocatedBy } from '../../support/allocations.js';
+import '../../support/checked-buffers.js';
+import { GrpcClient } from '../../support/clients/grpc-client.js';
+import { grpcHeaders } from '../../support/clients/raw-http2.js';
+
+const VALUE = new Uint8Array(200_000).fill(7);
+const KEY = encodeUtf8('k');
+const ROUNDS = 40;
+/** What a count may exceed its whole number by. */
+const MARGIN = 0.3;
+
+/** `copied` leaves out the copy that fills a new typed array in its constructor. */
+async function costsOf(call: () => Promise<unknown>): Promise<{ allocated: number; copied: number }> {
+  const repeat = async (count: number): Promise<void> => {
+    for (let i = 0; i < count; i++) await call();
+  };
+  await repeat(4);
+  let copied = 0;
+  const prototype = Object.getPrototypeOf(Uint8Array.prototype) as Uint8Array;
+  const set = Reflect.get(prototype, 'set');
+  prototype.set = function (this: Uint8Array, source, at) {
+    copied += source.length;
+    set.call(this, source, at);
+  };
+  const allocated = await bytesAllocatedBy(() => repeat(ROUNDS)).finally(() => (prototype.set = set));
+  return { allocated: allocated / ROUNDS / VALUE.length, copied: copied / ROUNDS / VALUE.length };
+}
+
+function framed(message: Uint8Array): Buffer {
+  const frame = Buffer.concat([Buffer.alloc(5), message]);
+  frame.writeUInt32BE(message.length, 1);
+  return frame;
+}
+
+describe('the SDK', () => {
+  const sandbox = new Sandbox();
+  let cache: CacheClient;
+  beforeAll(async () => {
+    const [node] = (await createNodes(sandbox, 1, ['--single', '--shards', '1'])) as [ServerNode];
+    node.start();
+    await untilReady(node, 'the node is ready');
+    cache = await connect({ endpoints: [node.grpc] });
+  });
+  afterAll(async () => {
+    await cache?.close();
+    await sandbox.close();
+  });
+
+  test.each([
+    ['bare', { as: 'bytes' }, 1],
+    ['in an envelope', {}, 2],
+  ] as const)('makes one copy of its own of a value that is %s', async (_, options, copiesOfWrite) => {
+    // The call's own copy, and the pooled message.
+    const write = await costsOf(() => cache.set('k', VALUE, options));
+    expect(write.allocated).toBeLessThan(1 + MARGIN);
+    expect(write.copied).toBeLessThan(copiesOfWrite + MARGIN);
+    // The socket's reads, the pooled message, and the caller's value.
+    const read = await costsOf(() => cache.get('k', options));
+    expect(read.allocated).toBeLessThan(2 + MARGIN);
+    expect(read.copied).toBeLessThan(1 + MARGIN);
+  });
+});
+
+describe('a node', () => {
+  let cluster: Awaited<ReturnType<typeof testCluster>>;
+  let cache: CacheClient;
+  let session: http2.ClientHttp2Session;
+  let address = '';
+  const ownedCount = BUFFERS.ownedCount;
+  const open = (method: string): http2.ClientHttp2Stream =>
+    session.request(grpcHeaders(`/quorate.v1.Cache/${method}`)).on('error', () => undefined);
+
+  beforeAll(async () => {
+    cluster = await testCluster({ nodes: 1 });
+    address = cluster.endpoints[0] as string;
+    cache = await connect({ endpoints: [address] });
+    await cache.set('k', VALUE, { as: 'bytes' });
+    session = http2.connect(`http://${address}`);
+  });
+  afterAll(async () => {
+    session.destroy();
+    await cache.close();
+    await cluster.close();
+    await until(() => BUFFERS.ownedCount === ownedCount, 'all buffers are back in the pool', 10_000);
+  });
+
+  test('allocates nothing for the value of a pipelined get', async () => {
+    const { allocated, copied } = await costsOf(() => cache.get('k', { as: 'bytes' }));
+    expect(allocated).toBeLessThan(2 + MARGIN); // the SDK's
+    expect(copied).toBeLessThan(3 + MARGIN); // the shard's result, the response, and the SDK's message
+  });
+
+  test.each([
+    ['Get', UNARY_REQUESTS.Get.encode({ key: KEY })],
+    ['BatchGet', UNARY_REQUESTS.BatchGet.encode({ keys: [KEY], withMeta: true })],
+  ])('allocates nothing for the value of a %s', async (method, request) => {
+    const { allocated } = await costsOf(() => once(open(method).end(framed(request)).resume(), 'close'));
+    expect(allocated).toBeGreaterThan(1 - MARGIN); // the client's reads
+    expect(allocated).toBeLessThan(1 + MARGIN);
+  });
+
+  test('copies a value to its message and its command, and allocates neither', async () => {
+    const writer = new PipelineRequestWriter();
+    writer.begin({});
+    // The write is encoded and then rejected, so the log adds nothing to the counts.
+    writer.inShard(999, false);
+    writer.set(1, KEY, VALUE, CacheExpiryKind.none, 0, 0, false);
+    const request = framed(writer.finish());
+    const stream = open('Pipeline');
+    onTestFinished(() => stream.close());
+    const { allocated, copied } = await costsOf(() => (stream.write(request), once(stream, 'data')));
+    expect(allocated).toBeLessThan(1 + MARGIN);
+    expect(copied).toBeLessThan(2 + MARGIN);
+  });
+
+  test("values stay their caller's while buffers are reused, and other calls are abandoned", async () => {
+    const grpc = new GrpcClient(address);
+    onTestFinished(() => grpc.close());
+    const kept: [Uint8Array, Buffer][] = [];
+    const work = async (bytes: number, id: number): Promise<void> => {
+      const key = `key ${id}`;
+      for (let round = 0; round < 3; round++) {
+        const expected = Buffer.alloc(bytes, `${id} ${round} `);
+        const options = round === 1 ? {} : ({ as: 'bytes' } as const);
+        const given = Buffer.from(expected);
+        const written = cache.set(key, given, options);
+        given.fill(0);
+        await written;
+        kept.push([(await cache.get(key, options)) as Uint8Array, expected]);
+        kept.push([(await cache.getMany([key, 'k'], options))[0] as Uint8Array, expected]);
+
+        const other = Buffer.from(`other ${id}`);
+        await grpc.call('Set', { key: other, value: expected }, round === 1 ? { compress: 'gzip' } : {});
+        const { response } = await grpc.call('Get', { key: other });
+        expect(expected.equals(response['value'] as Buffer)).toBe(true);
+
+        // One client stops in the middle of a response, and another in the middle of a request.
+        const reader = open('Get').end(framed(UNARY_REQUESTS.Get.encode({ key: KEY })));
+        const sender = open('Pipeline');
+        sender.write(framed(VALUE).subarray(0, 40_000));
+        await once(reader, 'readable');
+        for (const stream of [reader, sender]) stream.close(http2.constants.NGHTTP2_CANCEL);
+      }
+    };
+    await Promise.all([100, 5000, 9000, 9000, 70_000, 300_000, 2_200_000].map(work));
+    for (const [value, expected] of kept)
+      expect([expected.equals(value), value.buffer.byteLength]).toEqual([true, expected.length]);
+  });
+});
