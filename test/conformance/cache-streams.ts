@@ -50,8 +50,9 @@ class Caller {
   readonly ends: TransportFailure[] = [];
 
   readonly handler = {
+    borrowsMessages: true,
     onOpen: (): void => void this.opens++,
-    onMessage: (bytes: Uint8Array): void => void this.got.push(bytes),
+    onMessage: (bytes: Uint8Array): void => void this.got.push(bytes.slice()),
     onDrain: (): void => void this.drains++,
     onEnd: (failure: TransportFailure): void => void this.ends.push(failure),
   };
@@ -80,7 +81,7 @@ export function cacheStreamSuite(name: string, createWorld: () => CacheStreamWor
       onServe(one);
       return {
         onMessage: (bytes: Uint8Array) => {
-          one.got.push(bytes);
+          one.got.push(bytes.slice());
           one.onMessage();
         },
         onDrain: () => void one.drains++,

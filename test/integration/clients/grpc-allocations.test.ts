@@ -115,6 +115,7 @@ describe('a node', () => {
   test.each([
     ['Get', UNARY_REQUESTS.Get.encode({ key: KEY })],
     ['BatchGet', UNARY_REQUESTS.BatchGet.encode({ keys: [KEY], withMeta: true })],
+    ['Call', UNARY_REQUESTS.Call.encode({ command: 'GET', args: [KEY] })],
   ])('allocates nothing for the value of a %s', async (method, request) => {
     const { allocated } = await costsOf(() => once(open(method).end(framed(request)).resume(), 'close'));
     expect(allocated).toBeGreaterThan(1 - MARGIN); // the client's reads
@@ -150,6 +151,18 @@ describe('a node', () => {
         await written;
         kept.push([(await cache.get(key, options)) as Uint8Array, expected]);
         kept.push([(await cache.getMany([key, 'k'], options))[0] as Uint8Array, expected]);
+
+        await cache.setMany(
+          [
+            [`${key} a`, expected],
+            [`${key} b`, expected],
+          ],
+          options,
+        );
+        kept.push([(await cache.get(`${key} a`, options)) as Uint8Array, expected]);
+        const hash = cache.hash(`hash ${id}`, { as: 'bytes' });
+        await hash.set({ field: expected });
+        kept.push([(await hash.get('field')) as Uint8Array, expected]);
 
         const other = Buffer.from(`other ${id}`);
         await grpc.call('Set', { key: other, value: expected }, round === 1 ? { compress: 'gzip' } : {});

@@ -197,6 +197,14 @@ export class WireWriter extends ByteWriter {
     this.restingBuffer = messagePool === null ? EMPTY_BYTES : this.buffer;
   }
 
+  /** Returns a writer for one message of about this size. The caller gives its `view` to the pool, or calls `discard`. */
+  static withRoom(bytes: number, pool: BufferPool | null): WireWriter {
+    if (pool?.hasSize(bytes) !== true) return new WireWriter(bytes);
+    const w = new WireWriter(0, pool);
+    w.reserve(bytes);
+    return w;
+  }
+
   tag(field: number, wireType: number): this {
     this.varint(field * 8 + wireType);
     return this;

@@ -8,6 +8,7 @@
  */
 import type { AuditEvent } from '../../access/index.js';
 import {
+  BUFFERS,
   ByteReader,
   ByteWriter,
   copyBytes,
@@ -323,13 +324,14 @@ export class CommandCall implements CallCounts, CommandCaller {
     const tag = bytes[start];
     if (tag === Tag.failed || (tag === Tag.error && !isReply(bytes[start + 1] as KvError)))
       return outcome.read(OperationKind.call, 0, bytes, start, end);
-    const w = new WireWriter(end - start + 32);
+    const w = WireWriter.withRoom(end - start + 32, BUFFERS);
     try {
       if (tag === Tag.error) this.putError(w, errorTextOf(new ByteReader(bytes, start + 1, end)));
       else if (tag === Tag.reply && this.script !== null)
         this.putScriptResult(w, new ByteReader(bytes, start + 1, end));
       else this.putReply(w, new ByteReader(bytes, start, end));
     } catch (error) {
+      w.discard();
       // A client that reuses a sequence number gets the result of the first write with that number. That write may have
       // been a script, whose result can't be converted here.
       if (!(error instanceof UnexpectedResult) || !this.isWrite) throw error;

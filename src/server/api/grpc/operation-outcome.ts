@@ -1,6 +1,7 @@
 /** Decodes an operation's outcome from the state machine's result, and encodes it for the client. */
 import {
   assert,
+  BUFFERS,
   ByteReader,
   EMPTY_BYTES,
   ERROR_REASONS,
@@ -222,6 +223,7 @@ export class OperationOutcome {
   ttlMs = 0;
 
   private readonly reader = new ByteReader(EMPTY_BYTES);
+  private ownedBody: Uint8Array | null = null;
 
   /** Decodes the result `bytes[start, end)` of an operation of this kind. `flags` come from `resultFlags`. */
   read(kind: OperationKind, flags: number, bytes: Uint8Array, start: number, end: number): void {
@@ -258,21 +260,30 @@ export class OperationOutcome {
     this.message = message;
   }
 
-  /** Sets the outcome of a transaction, scan, clear or generic call. `body` is its encoded result message. */
+  /**
+   * Sets the outcome of a transaction, scan, clear or generic call. `body` is its encoded result message. If that is
+   * pooled, the outcome owns it until `release` or the next outcome.
+   */
   succeed(applied: boolean, body: Uint8Array | null): void {
     this.clear();
     this.applied = applied;
-    this.bytes = body;
+    this.bytes = this.ownedBody = body;
     this.valueEnd = body?.length ?? 0;
   }
 
+  /** Call this once the outcome has been encoded. */
+  release(): void {
+    if (this.ownedBody !== null) BUFFERS.give(this.ownedBody);
+    this.bytes = this.ownedBody = null;
+  }
+
   private clear(): void {
+    this.release();
     this.failure = null;
     this.message = '';
     this.suggestedLeader = 0;
     this.found = false;
     this.applied = false;
-    this.bytes = null;
     this.valueStart = this.valueEnd = 0;
     this.version = 0;
     this.number = 0;

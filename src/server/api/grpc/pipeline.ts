@@ -601,6 +601,7 @@ export class Pipeline
     if (isShardKind(kind) && outcome.bytes !== null)
       responses.resultOfShard(id, kind, outcome.applied, outcome.bytes, lastPart);
     else deps.encoder.writeOutcome(responses, id, outcome, shard);
+    outcome.release();
     if (this.hasEnded) responses.begin();
     else deps.turns.schedule(this);
     return error;

@@ -4,6 +4,7 @@
  */
 import { ACTIONS, KeyUse, type AuditEvent, visiblePlacements } from '../../access/index.js';
 import {
+  BUFFERS,
   ByteReader,
   ByteWriter,
   copyBytes,
@@ -12,10 +13,12 @@ import {
   PlacementHint,
   SLOT_COUNT,
   slotOfKey,
+  type BufferPool,
   type Correlated,
   type MonoMs,
   type Slot,
 } from '../../../foundation/base/index.js';
+import { WireWriter } from '../../../foundation/base/protobuf/index.js';
 import {
   CacheExpiryKind,
   MalformedMessage,
@@ -187,13 +190,23 @@ export class ShardOperation {
     this.hasHome = hasHome(op);
     // An operation without keys identifies its shard with a dummy key.
     this.slot = slotOfKey(op.bytes, op.keyStart, op.keyEnd);
+    const command = new WireWriter(STEP_MARGIN_BYTES, BUFFERS);
     try {
       if (this.kind === OperationKind.scan) return this.encodeScan(w, body, nowMs);
       if (this.kind === OperationKind.clear) return this.encodeClear(w, op, headerFlags, nowMs);
-      return this.encodeTransaction(w, body, op.bytes.subarray(op.keyStart, op.keyEnd), headerFlags, nowMs);
+      return this.encodeTransaction(
+        w,
+        command,
+        body,
+        op.bytes.subarray(op.keyStart, op.keyEnd),
+        headerFlags,
+        nowMs,
+      );
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
       return invalid(`malformed operation: ${error.message}`);
+    } finally {
+      command.discard();
     }
   }
 
@@ -226,7 +239,7 @@ export class ShardOperation {
       else if (isTransaction && tag === Tag.nil) outcome.succeed(false, null);
       else if (isTransaction && tag === Tag.array) {
         this.beginResults(reader);
-        outcome.succeed(true, this.nextResults(reader, Infinity));
+        outcome.succeed(true, this.nextResults(reader, Infinity, BUFFERS));
       } else outcome.reject(SEQUENCE_REUSED);
     } catch (error) {
       if (!(error instanceof UnexpectedResult)) throw error;
@@ -305,8 +318,10 @@ export class ShardOperation {
     return this.guard.admitPrefix(this.request, FLUSHDB, KeyUse.write, allKeys, nowMs);
   }
 
+  /** Each step is encoded in `command` first. */
   private encodeTransaction(
     w: ByteWriter,
+    command: ByteWriter,
     body: Uint8Array,
     routedBy: Uint8Array,
     headerFlags: number,
@@ -352,7 +367,6 @@ export class ShardOperation {
       putWatchedKey(w, database, version, key);
     }
     const commandsAt = beginNestedCommands(w);
-    const command = new ByteWriter(256);
     const addCommand = (): void => {
       putDatabase(command.buffer, 0, database);
       appendCommand(w, command.buffer, 0, command.length);
@@ -475,10 +489,18 @@ export class ShardOperation {
    * Converts about `bytesEnough` bytes of a slice of the result array to a `TransactionResult`, which may be empty.
    * @throws UnexpectedResult
    */
-  nextResults(slice: ByteReader, bytesEnough: number): Uint8Array {
+  nextResults(slice: ByteReader, bytesEnough: number, pool: BufferPool | null = null): Uint8Array {
+    const results = new PipelineResponseWriter(pool);
+    try {
+      this.putResults(results, slice, bytesEnough);
+      return results.finish(0);
+    } finally {
+      results.begin();
+    }
+  }
+
+  private putResults(results: PipelineResponseWriter, slice: ByteReader, bytesEnough: number): void {
     const outcome = new OperationOutcome();
-    const results = new PipelineResponseWriter();
-    results.begin();
     for (const end = slice.position + bytesEnough; this.hasMoreResults && slice.position < end;) {
       const reader = this.readerOfStep(slice);
       if (reader === null) break;
@@ -498,7 +520,6 @@ export class ShardOperation {
       if (this.hidesVersions && outcome.version !== 0) outcome.reject(VERSION_UNKNOWN);
       this.deps.encoder.writeOutcome(results, id, outcome, NO_SHARD);
     }
-    return results.finish(0);
   }
 
   /** Returns a reader that is at the next step's results. If they are incomplete, uses up the slice and returns null. */

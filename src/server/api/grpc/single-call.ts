@@ -98,9 +98,9 @@ function writeResponse(method: SingleMethod, outcome: OperationOutcome, pool: Bu
   switch (method) {
     case 'Get': {
       const value = outcome.bytes?.subarray(outcome.valueStart, outcome.valueEnd) ?? EMPTY_BYTES;
-      const w = writerFor(value, pool);
+      const w = WireWriter.withRoom(value.length + RESPONSE_FIELDS_BYTES, pool);
       UNARY_RESPONSES.Get.writeFields(w, { found, value, version, ttlMs });
-      return w.detach();
+      return w.view();
     }
     case 'Set':
     case 'CompareAndSet':
@@ -115,18 +115,12 @@ function writeResponse(method: SingleMethod, outcome: OperationOutcome, pool: Bu
       return UNARY_RESPONSES.Persist.encode({ found, applied });
     case 'Call': {
       const reply = outcome.bytes ?? EMPTY_BYTES;
-      const w = writerFor(reply, pool);
+      const w = WireWriter.withRoom(reply.length + RESPONSE_FIELDS_BYTES, pool);
       w.u8(CallResponseTag.reply);
       w.delimited(reply);
-      return w.detach();
+      return w.view();
     }
   }
-}
-
-function writerFor(value: Uint8Array, pool: BufferPool | null): WireWriter {
-  const w = new WireWriter(RESPONSE_FIELDS_BYTES, pool);
-  w.reserve(value.length + RESPONSE_FIELDS_BYTES);
-  return w;
 }
 
 export class SingleCall extends UnaryCall<SingleMethod> implements BlockingCallOwner {
@@ -209,6 +203,7 @@ export class SingleCall extends UnaryCall<SingleMethod> implements BlockingCallO
     if (failure !== null)
       return this.fail(encoder.callFailure(failure, message, this.operation.shard, suggestedLeader));
     const response = writeResponse(this.method, outcome, this.options.pool);
+    outcome.release();
     this.window.pops?.onEncoded(TOKEN);
     this.respond(response, error, this.window.pops?.onSending());
   }
