@@ -59,7 +59,7 @@ function journalBatches(data: string): Flippable[] {
  * or null if there is nothing to flip.
  */
 export function flipBit(data: string, logs: readonly Flippable[], prng: Prng): string | null {
-  const tables = storeDirectories(data).flatMap((directory) => pathsIn(directory, /\.ldb$/));
+  const tables = storeDirectories(data).flatMap((directory) => pathsIn(directory, /\.ldb$|^values$/));
   const stores = [...logs, ...tables.map(wholeFile)];
   const isState = ({ path }: Flippable): boolean => path.startsWith(`${data}/log/state/`);
   const checkpoints = pathsIn(`${data}/checkpoints`, /./).flatMap((directory) =>

@@ -61,6 +61,7 @@ export async function countWrites(context: BenchContext, fill: Fill, directory: 
     ["LevelDB's logs", bytes.levelLogs],
     ["LevelDB's tables", bytes.tables],
     ['  of these, by compactions', counts.compactedBytes],
+    ['value files', bytes.values],
     ['manifests and other small files of the log', bytes.logMetadata],
     ['not counted: first allocation of the journal', bytes.allocation],
     ['not counted: checkpoints and other files', bytes.otherFiles],

@@ -11,6 +11,7 @@ const KINDS = [
   ['journal', /\/log\/journal$/],
   ['levelLogs', /\/log\/[^/]+\/\d+\.log$/],
   ['tables', /\/log\/[^/]+\/\d+\.(ldb|sst)$/],
+  ['values', /\/log\/[^/]+\/values$/],
   ['logMetadata', /\/log\/|\/WATERMARK$/],
 ] as const;
 
@@ -37,6 +38,7 @@ export class WriteCounts {
     journal: 0,
     levelLogs: 0,
     tables: 0,
+    values: 0,
     logMetadata: 0,
     otherFiles: 0,
   };
@@ -47,8 +49,8 @@ export class WriteCounts {
 
   /** Everything that the log writes, except for the first allocation of the journal. */
   get logBytes(): number {
-    const { journal, levelLogs, tables, logMetadata } = this.bytes;
-    return journal + levelLogs + tables + logMetadata;
+    const { journal, levelLogs, tables, values, logMetadata } = this.bytes;
+    return journal + levelLogs + tables + values + logMetadata;
   }
 
   get allBytes(): number {

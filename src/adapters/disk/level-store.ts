@@ -43,6 +43,8 @@ const LOCK_POLL_MS = 50;
 /** Records per call into LevelDB while scanning. */
 const SCAN_STEP_RECORDS = 1000;
 const SCAN_STEP_BYTES = 1024 * 1024;
+/** For smaller values, a second file's fsync would cost more than it saves. */
+const VALUE_FILE_BYTES_MIN = 16 * 1024;
 /** A batch retains the memory of its largest write, so batches larger than this aren't reused. */
 const REUSED_BATCH_BYTES_MAX = 8 * 1024 * 1024;
 
@@ -62,7 +64,12 @@ export function levelLog(
   return {
     openStore: levelStores(journalBytes / 16, openFilesMax),
     repairStore,
-    logSizes: { journalBytes, sectorBytes: 4096, generationBytes: 6 * journalBytes },
+    logSizes: {
+      journalBytes,
+      sectorBytes: 4096,
+      generationBytes: 6 * journalBytes,
+      valueFileBytesMin: VALUE_FILE_BYTES_MIN,
+    },
   };
 }
 

@@ -13,6 +13,8 @@ export interface LogSizes {
    * of entries.
    */
   readonly generationBytes: number;
+  /** From this size on, a generation's values go to a plain file. If it isn't set, all stay in the database. */
+  readonly valueFileBytesMin?: number;
 }
 
 export interface StoreBatch {

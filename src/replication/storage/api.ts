@@ -122,6 +122,8 @@ export interface LogStore {
    * call may be in flight.
    */
   purge(done: Done): void;
+  /** FORMAT durably has this cluster version, so the log may write what older builds can't read. */
+  onFormatRaised(clusterVersion: number): void;
   /** Starts deleting the newest log files too, if most of their entries have been dropped. Older files go by themselves. */
   shrink(): void;
   /**

@@ -21,6 +21,8 @@ export interface DataDirectoryDeps {
   readonly fatal: Fatal;
   /** Called when free disk space falls below the reserve. */
   readonly onLow: () => void;
+  /** Called once the FORMAT file durably has this cluster version. */
+  readonly onFormatRaised: (clusterVersion: number) => void;
 }
 
 export class DataDirectory {
@@ -106,6 +108,7 @@ export class DataDirectory {
         fatal('disk', 'failed to write the FORMAT file', error);
         return;
       }
+      this.deps.onFormatRaised(clusterVersion);
       const { formatVersion } = this;
       if (formatVersion === clusterVersion) return;
       this.formatVersion = clusterVersion;

@@ -157,6 +157,7 @@ class QuorateNode implements Node {
       nonce: this.nonce,
       fatal: this.fatal,
       onLow,
+      onFormatRaised: (clusterVersion) => this.store?.onFormatRaised(clusterVersion),
     });
     this.secret = new SecretKeeper(ports, settings.data, this.fatal, () => this.store?.keyring?.keyWrapper);
     ports.metrics.gaugeValue(

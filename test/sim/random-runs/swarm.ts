@@ -66,6 +66,7 @@ export interface Swarm {
   readonly reads?: 'lease' | 'quorum';
   /** See `ClusterOptions`. Off by default. */
   readonly encryption?: 'on' | 'changing';
+  readonly valueFileBytesMin?: number;
   /** The weak machine isn't repaired at the end, so the cluster must recover without it. */
   readonly isWeakLeftOut: boolean;
   /** By default, each node gets random limits. */

@@ -97,6 +97,8 @@ export interface ClusterOptions {
   readonly sync?: boolean;
   /** With `changing`, about every other start of a node turns encryption on or rotates the master key. */
   readonly encryption?: 'on' | 'changing';
+  /** See `LogSizes`. */
+  readonly valueFileBytesMin?: number;
   /** The change feed window. Random for each node by default. */
   readonly feed?: FeedLimits | undefined;
 }
@@ -265,7 +267,7 @@ export class SimCluster {
         input,
         clientMemory: new ClientMemory(Infinity, input, after),
         openStore: machine.disk.openStore(owner),
-        logSizes: SIM_LOG_SIZES,
+        logSizes: { ...SIM_LOG_SIZES, valueFileBytesMin: this.options.valueFileBytesMin ?? Infinity },
         openColdDisk: () =>
           new SimColdDisk(timers, this.prng.stream(`cold ${machine.name} ${machine.lives}`)),
         files: machine.disk.files(owner),

@@ -123,6 +123,8 @@ export class MemoryLogStore implements LogStore {
     this.dirty = true;
   }
 
+  onFormatRaised(): void {}
+
   savePromise(group: number, durationMs: number): void {
     this.logOf(group).promiseMs = durationMs;
     this.dirty = true;

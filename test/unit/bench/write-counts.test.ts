@@ -21,6 +21,7 @@ it('counts the files of the log, but not checkpoints or the first allocation of 
     write('log/state/000003.log', 100),
     write('log/entries-000001/000005.ldb', 20),
     write('log/state/MANIFEST-000002', 2),
+    write('log/entries-000001/values', 500),
     write('WATERMARK', 1),
     write('checkpoints/1.tmp', 50_000),
   );
@@ -29,10 +30,11 @@ it('counts the files of the log, but not checkpoints or the first allocation of 
     journal: 4096,
     levelLogs: 300,
     tables: 20,
+    values: 500,
     logMetadata: 3,
     otherFiles: 50_000,
   });
-  expect([counts.logBytes, counts.allBytes]).toEqual([4419, 154_419]);
+  expect([counts.logBytes, counts.allBytes]).toEqual([4919, 154_919]);
 });
 
 it('ignores sockets, other directories and failed calls', () => {

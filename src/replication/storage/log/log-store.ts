@@ -33,10 +33,16 @@ import type { Recovery } from './recovery.js';
 import type { Watermark } from './watermark.js';
 import type { Keyring } from '../encryption/keyring.js';
 
+/** The cluster version that the FORMAT file is known to have. */
+export interface FormatVersion {
+  clusterVersion: number;
+}
+
 export interface NodeLogStoreDeps extends LogWriterDeps {
   /** The machine's boot id, or '' if it is unknown or not needed. */
   readonly bootId: string;
   readonly keyring: Keyring | null;
+  readonly formatVersion: FormatVersion;
   /** Calls `stopWriting`, and closes the files and stores. */
   readonly close: (done: Done) => void;
 }
@@ -405,6 +411,10 @@ export class NodeLogStore implements LogStore {
 
   flush(done: Done): void {
     this.writer.flush(done);
+  }
+
+  onFormatRaised(clusterVersion: number): void {
+    this.deps.formatVersion.clusterVersion = clusterVersion;
   }
 
   shrink(): void {

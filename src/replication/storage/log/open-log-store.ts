@@ -16,7 +16,12 @@
  * With a new encryption key, the key is stored before step 5, which then rewrites every record, and the journal is
  * zeroed after step 6 (docs/design/security.md#encryption-at-rest).
  */
-import { KNOWN_VERSIONS, type MetricsRegistry, type VersionRange } from '../../../foundation/base/index.js';
+import {
+  CLUSTER_VERSION_8,
+  KNOWN_VERSIONS,
+  type MetricsRegistry,
+  type VersionRange,
+} from '../../../foundation/base/index.js';
 import type {
   Clock,
   Crc32,
@@ -39,10 +44,11 @@ import { isCorruption } from '../errors.js';
 import { checkFormat, writeFormat, type Format } from '../format-file.js';
 import { Generations } from './generations.js';
 import { Journal, readJournal, type JournalFound } from './journal.js';
-import { NodeLogStore } from './log-store.js';
+import { NodeLogStore, type FormatVersion } from './log-store.js';
 import { LogRecovery, type Recovery } from './recovery.js';
 import { RunTable } from './run-table.js';
 import { StateStore, type StateFound } from './state-store.js';
+import { StoreWithValueFile, type ValueFileDeps } from './value-file.js';
 import { readWatermark, Watermark, type WatermarkFound } from './watermark.js';
 
 export interface LogStoreDeps {
@@ -83,6 +89,7 @@ class Opening {
   private readonly closers: Step[] = [];
   // These fields are set by the steps in `run`.
   private format: Format | null = null;
+  private readonly formatVersion: FormatVersion = { clusterVersion: 0 };
   private keyring: Keyring | null = null;
   private generations!: Generations;
   private state!: StateStore;
@@ -182,9 +189,14 @@ class Opening {
       // The process that held the lock until now may have changed the keys.
       runSteps([(next) => this.readKeys(next), (next) => this.loadState(store, path, next)], (error) => {
         if (error) return store.close(() => done(error));
+        const { openStore, files, logSizes } = this.deps;
+        const valueBytesMin = valueFileBytesMinOf(logSizes, this.formatVersion);
         this.generations = new Generations({
           ...this.deps,
-          openStore: encrypting(this.deps.openStore, this.keyring),
+          openStore: encrypting(
+            withValueFiles(openStore, { files, sectorBytes: logSizes.sectorBytes, valueBytesMin }),
+            this.keyring,
+          ),
         });
         this.closers.push(store.close.bind(store), this.generations.close.bind(this.generations));
         done(null);
@@ -233,9 +245,11 @@ class Opening {
   private startLog(done: Done): void {
     const { deps, state, generations, runs, recovery, bootId, closers, keyring } = this;
     const journal = (this.journal = new Journal(deps, this.journalFound.header, keyring?.data ?? null));
+    const { formatVersion } = this;
+    formatVersion.clusterVersion = this.format?.clusterVersion ?? (deps.versions ?? KNOWN_VERSIONS).min;
     const close = closeAll.bind(null, closers);
     this.log = new NodeLogStore(
-      { ...deps, journal, state, generations, runs, bootId, keyring, close },
+      { ...deps, journal, state, generations, runs, bootId, keyring, formatVersion, close },
       recovery,
     );
     closers.push(journal.close.bind(journal), this.log.stopWriting.bind(this.log));
@@ -262,6 +276,19 @@ class Opening {
       done(null);
     });
   }
+}
+
+/** Release 0.1.0 can't read value files, so they are written only once FORMAT keeps it out. */
+function valueFileBytesMinOf(
+  { valueFileBytesMin = Infinity }: LogSizes,
+  format: FormatVersion,
+): () => number {
+  return () => (format.clusterVersion >= CLUSTER_VERSION_8 ? valueFileBytesMin : Infinity);
+}
+
+function withValueFiles(open: OpenOrderedStore, deps: ValueFileDeps): OpenOrderedStore {
+  return (path, done) =>
+    open(path, (error, store) => done(error, store && new StoreWithValueFile(store, path, deps)));
 }
 
 function encrypting(open: OpenOrderedStore, keyring: Keyring | null): OpenOrderedStore {

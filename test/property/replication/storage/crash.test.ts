@@ -21,6 +21,10 @@ describe('random changes and crashes', () => {
     forSeeds((seed) => playCrashes(seed, false));
   });
 
+  it('with value files, recovers the state of a flush too', () => {
+    forSeeds((seed) => playCrashes(seed, seed % 4 !== 0, undefined, 100));
+  });
+
   it('after corruption of any part of the log, a replica has all its data or is suspect', () => {
     forSeeds(runDiskArena);
   });
@@ -55,47 +59,54 @@ function playScenario(model: LogModel): void {
   model.advance(11_000);
 }
 
-describe('a crash at every event', () => {
-  const start = (): LogModel => new LogModel(tinyWorld(1), new Prng(1));
+describe.each([Infinity, 100])(
+  'a crash at every event, with values from %d bytes on in a file',
+  (valueFileBytesMin) => {
+    const start = (): LogModel => new LogModel(tinyWorld(1, 2048, valueFileBytesMin), new Prng(1));
 
-  it('the scenario has drains, a bypass, a relocation and removed generations', () => {
-    const model = start();
-    const { world } = model;
-    playScenario(model);
-    expect(world.disk.storeLogLength(STORE)).toBeGreaterThan(5);
-    expect(world.counter('log_journal_bypasses_total')).toBeGreaterThan(0);
-    expect(world.counter('log_relocated_bytes_total')).toBeGreaterThan(0);
-    expect(generationsOf(world)[0]).not.toMatch(/000001$/);
-  });
+    it('the scenario has drains, a bypass, a relocation and removed generations', () => {
+      const model = start();
+      const { world } = model;
+      playScenario(model);
+      expect(world.disk.storeLogLength(STORE)).toBeGreaterThan(5);
+      expect(world.counter('log_journal_bypasses_total')).toBeGreaterThan(0);
+      expect(world.counter('log_relocated_bytes_total')).toBeGreaterThan(0);
+      expect(generationsOf(world)[0]).not.toMatch(/000001$/);
+      const hasValueFile = generationsOf(world).some(
+        (path) => world.disk.fileBytes(`${path}/values`) !== null,
+      );
+      expect(hasValueFile).toBe(valueFileBytesMin < Infinity);
+    });
 
-  it.each(['kill', 'power'] as const)(
-    'R27 during drains, relocations and removals loses nothing: %s',
-    (how) => {
+    it.each(['kill', 'power'] as const)(
+      'R27 during drains, relocations and removals loses nothing: %s',
+      (how) => {
+        for (let events = 1, isOver = false; !isOver; events++) {
+          const model = start();
+          model.eventsLeft = events;
+          playScenario(model);
+          isOver = model.eventsLeft > 0;
+          // The outcome of the crash differs for each event, because the disk has consumed different random numbers by
+          // then.
+          model.crash(how);
+          expect(model.recover(), `event ${events}`).toBe(true);
+        }
+      },
+    );
+
+    it.each(['kill', 'power'] as const)('R27 while reopening after a crash loses nothing: %s', (how) => {
       for (let events = 1, isOver = false; !isOver; events++) {
         const model = start();
-        model.eventsLeft = events;
+        model.eventsLeft = 70;
         playScenario(model);
-        isOver = model.eventsLeft > 0;
-        // The outcome of the crash differs for each event, because the disk has consumed different random numbers by
-        // then.
+        model.crash('kill');
+        isOver = model.beginOpening(events);
         model.crash(how);
         expect(model.recover(), `event ${events}`).toBe(true);
       }
-    },
-  );
-
-  it.each(['kill', 'power'] as const)('R27 while reopening after a crash loses nothing: %s', (how) => {
-    for (let events = 1, isOver = false; !isOver; events++) {
-      const model = start();
-      model.eventsLeft = 70;
-      playScenario(model);
-      model.crash('kill');
-      isOver = model.beginOpening(events);
-      model.crash(how);
-      expect(model.recover(), `event ${events}`).toBe(true);
-    }
-  });
-});
+    });
+  },
+);
 
 describe('disk space', () => {
   const storedBytes = ({ world }: LogModel): number =>

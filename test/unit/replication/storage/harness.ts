@@ -3,6 +3,7 @@
  * fires.
  */
 import {
+  KNOWN_VERSIONS,
   MetricsRegistry,
   must,
   Prng,
@@ -75,6 +76,7 @@ export class StorageWorld {
   sync = true;
   masterKeys: number[] = [];
   logSizes = SIM_LOG_SIZES;
+  versions = KNOWN_VERSIONS;
   private readonly entropy = new SeededEntropy(new Prng(7));
 
   constructor(seed = 1, options: SimDiskOptions = {}) {
@@ -158,7 +160,14 @@ export class StorageWorld {
   startOpen(done: (error: Error | null, log: LogStore | null) => void): void {
     const openStore = this.disk.openStore(this.owner);
     openLogStore(
-      { ...this.ports, openStore, logSizes: this.logSizes, entropy: this.entropy, sync: this.sync },
+      {
+        ...this.ports,
+        openStore,
+        logSizes: this.logSizes,
+        entropy: this.entropy,
+        sync: this.sync,
+        versions: this.versions,
+      },
       done,
     );
   }

@@ -44,9 +44,15 @@ interface GroupModel {
 type State = ReadonlyMap<number, string>;
 
 /** A disk with a journal and generations of a few batches each. */
-export function tinyWorld(seed: number, journalBytes = 2048): StorageWorld {
+export function tinyWorld(seed: number, journalBytes = 2048, valueFileBytesMin = Infinity): StorageWorld {
   const world = new StorageWorld(seed, { sectorBytes: SECTOR_BYTES, syncMs: [0.05, 2] });
-  world.logSizes = { journalBytes, sectorBytes: SECTOR_BYTES, generationBytes: journalBytes };
+  world.logSizes = {
+    journalBytes,
+    sectorBytes: SECTOR_BYTES,
+    generationBytes: journalBytes,
+    valueFileBytesMin,
+  };
+  if (valueFileBytesMin < Infinity) world.versions = { min: 8, max: 8 };
   return world;
 }
 
@@ -351,9 +357,10 @@ export function playCrashes(
   seed: number,
   sync: boolean,
   damage?: (model: LogModel, prng: Prng) => void,
+  valueFileBytesMin = Infinity,
 ): void {
   const prng = new Prng(seed);
-  const world = tinyWorld(seed, prng.pick([1024, 2048, 8192]));
+  const world = tinyWorld(seed, prng.pick([1024, 2048, 8192]), valueFileBytesMin);
   world.sync = sync;
   const model = new LogModel(world, prng);
   for (let life = 0; life < 5; life++) {
