@@ -392,12 +392,10 @@ function copyRange({ buffer, length }: LargeItem, target: LargeBuffer, from: num
 }
 
 export class FrozenLargeItems {
-  private part = 0;
-  private index = 0;
-  /** For each part, the bytes of removed items that this view keeps in memory. */
-  private readonly keptBytes: number[] = [];
-  /** For each part, those items. */
-  private readonly keptItems: LargeItem[][] = [];
+  /** The number of the item that was returned last. The view no longer needs those before it. */
+  private number = -1;
+  /** The removed items that this view keeps in memory, by number, and the bytes that they count as. */
+  private readonly kept = new Map<number, { readonly item: LargeItem; readonly bytes: number }>();
   /** Holds the buffer of the item that was returned last, because a long value is read in several steps. */
   private shown: LargeBuffer | null = null;
   /** The estimated bytes of pages that collections have replaced, but that this view still needs. */
@@ -414,13 +412,12 @@ export class FrozenLargeItems {
 
   /** Called before the item is removed. Returns whether this view still needs it. */
   keep(number: number, item: LargeItem, bytes: number): boolean {
-    const part = number >>> PART_BITS;
-    const shown = this.parts[part]?.[number & (PART_ITEMS - 1)];
+    if (number < this.number || this.kept.has(number)) return false;
+    const shown = this.parts[number >>> PART_BITS]?.[number & (PART_ITEMS - 1)];
     // After an append, the view has an older version of the string in the same buffer.
     if (item.forest === null ? shown?.buffer !== item.buffer : shown !== item) return false;
-    this.keptBytes[part] = (this.keptBytes[part] ?? 0) + bytes;
     item.addUsers(1);
-    (this.keptItems[part] ??= []).push(item);
+    this.kept.set(number, { item, bytes });
     return true;
   }
 
@@ -436,19 +433,15 @@ export class FrozenLargeItems {
 
   next(into: Item): boolean {
     this.releaseShown();
-    for (; this.part < this.parts.length; this.part++, this.index = 0) {
-      const items = this.parts[this.part] as readonly (LargeItem | null)[];
-      while (this.index < items.length) {
-        const large = items[this.index++];
-        if (!large) continue;
-        this.shown = large.buffer.hold();
-        viewLarge(large, into);
-        return true;
-      }
-      this.parts[this.part] = null; // frees items that were read
-      this.onPassed(this.keptBytes[this.part] ?? 0, false);
-      this.keptBytes[this.part] = 0;
-      for (const item of this.keptItems[this.part]?.splice(0) ?? []) item.addUsers(-1);
+    this.onPassed(this.letGo(this.number), false);
+    while (++this.number < this.parts.length * PART_ITEMS) {
+      const part = this.number >>> PART_BITS;
+      if (part > 0) this.parts[part - 1] = null; // frees items that were read
+      const large = this.parts[part]?.[this.number & (PART_ITEMS - 1)];
+      if (!large) continue;
+      this.shown = large.buffer.hold();
+      viewLarge(large, into);
+      return true;
     }
     this.release();
     return false;
@@ -457,12 +450,20 @@ export class FrozenLargeItems {
   release(): void {
     if (this.isOver) return;
     this.isOver = true;
-    for (const item of this.keptItems.splice(0).flat()) item.addUsers(-1);
     this.releaseShown();
     let bytes = this.keptPageBytes;
-    for (const kept of this.keptBytes) bytes += kept ?? 0;
+    for (const number of this.kept.keys()) bytes += this.letGo(number);
     this.parts.length = 0;
     this.onPassed(bytes, true);
+  }
+
+  /** Releases the removed item with this number, if there is one. Returns the bytes that it counted as. */
+  private letGo(number: number): number {
+    const kept = this.kept.get(number);
+    if (kept === undefined) return 0;
+    this.kept.delete(number);
+    kept.item.addUsers(-1);
+    return kept.bytes;
   }
 
   private releaseShown(): void {

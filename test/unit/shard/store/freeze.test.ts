@@ -176,3 +176,18 @@ test('a view of a closed table ends early, and reports that', () => {
   expect([frozen.isCutOff, take(frozen, 10, seen), seen.length]).toEqual([true, false, 10]);
   expect([table.itemCount, table.pinnedBytes]).toEqual([0, 0]);
 });
+
+test('a view keeps an overwritten large value only until it has read it', () => {
+  const state = new ShardState({ hashSeed: 7, firstSlot: 0, lastSlot: 16383 });
+  const write = (key: number, letter: string): void => put(state, `${key}`, letter.repeat(19_999));
+  for (let key = 0; key < 4; key++) write(key, 'a');
+  const frozen = state.table.freeze();
+  const seen: string[] = [];
+  take(frozen, 2, seen);
+  for (let key = 0; key < 4; key++) write(key, 'b');
+  for (const keptCount of [3, 2, 1, 0]) {
+    expect(state.table.pinnedBytes).toBe(keptCount * 20_000);
+    take(frozen, 1, seen);
+  }
+  expect(seen.map((item) => item.slice(0, 3))).toEqual(['0=a', '1=a', '2=a', '3=a']);
+});
