@@ -12,7 +12,6 @@ export const BUNDLED_PACKAGES: readonly string[] = [
   'commander',
   'devalue',
   'grpc-health-check',
-  'lz4js',
   'pino',
   'preact',
   'prom-client',

@@ -154,11 +154,6 @@ async function backUpAndRestore(): Promise<void> {
 
 try {
   console.log(`smoke test on Node.js ${process.version}, ${process.platform} ${process.arch}`);
-  // A node falls back to JavaScript if this optional module doesn't load, so no other step would fail.
-  await step('native compression', async () => {
-    const { compress, uncompress } = await import('lz4-napi');
-    assert.equal(String(await uncompress(await compress('value'))), 'value');
-  });
   await step('three nodes with TLS', createCluster);
   await step('Redis protocol and Lua', async () => {
     assert.equal(await redis(first, 'SET', 'redis:count', '40'), 'OK');

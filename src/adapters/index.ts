@@ -28,7 +28,7 @@ export { inlineSmallFunctions } from './process/compiler.js';
 export { levelColdDisks } from './disk/level-cold-disk.js';
 export { levelLog } from './disk/level-store.js';
 export { encryptionOf } from './disk/key-source.js';
-export { loadFastCompressor, lz4Compressor } from './disk/lz4.js';
+export { lz4Compressor, lz4CompressorWithThread } from './disk/lz4.js';
 export { SocketAuthenticator } from './node-auth/socket-authenticator.js';
 export { createImplicitToken, openTokenSource } from './node-auth/keyring.js';
 export { nodeFiles } from './disk/node-files.js';

@@ -23,7 +23,8 @@ import {
   encryptionOf,
   levelColdDisks,
   levelLog,
-  loadFastCompressor,
+  lz4Compressor,
+  lz4CompressorWithThread,
   machineCores,
   machineMemoryBytes,
   NameResolver,
@@ -170,7 +171,7 @@ export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): Re
     readMachineFile: (path, done) => nodeFiles.readAll(path, done),
     crc32,
     createSha1,
-    compressor: loadFastCompressor(plan.compressesInBackground),
+    compressor: plan.compressesInBackground ? lz4CompressorWithThread() : lz4Compressor,
     peers: createTcpPeers({
       crc32,
       logger: logger.child({ component: 'links' }),

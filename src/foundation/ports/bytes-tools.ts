@@ -18,11 +18,12 @@ export interface Compressor {
   compress(plain: Uint8Array): Uint8Array;
   /**
    * Compresses each chunk into a frame off the event loop, if that is supported. Chunks must be no larger than
-   * `REUSED_RESULT_BYTES_MAX`, and must not be modified until `done` is called.
+   * `REUSED_RESULT_BYTES_MAX`, and must not be modified until `done` has returned. During `done`, `frameOf` returns a
+   * chunk's frame, and counts as a call to `compress`.
    */
   readonly compressInBackground?: (
     chunks: readonly Uint8Array[],
-    done: (frames: Uint8Array[]) => void,
+    done: (frameOf: (index: number) => Uint8Array) => void,
   ) => void;
   /**
    * `plainBytes` is the exact length of the result, and determines how much memory is allocated. A frame that holds a
@@ -56,8 +57,11 @@ export interface ValueFormats {
   areEqual(a: unknown, b: unknown): boolean;
 }
 
-/** Above this uncompressed size, a `Compressor` returns a newly allocated buffer that the caller may keep. */
-export const REUSED_RESULT_BYTES_MAX = 1024 * 1024;
+/**
+ * Above this uncompressed size, a `Compressor` returns a newly allocated buffer that the caller may keep. A checkpoint's
+ * chunk is smaller, even if it ends with the longest string that isn't divided.
+ */
+export const REUSED_RESULT_BYTES_MAX = 1536 * 1024;
 
 /** AES-256-GCM, with keys of 32 bytes, nonces of 12 and tags of 16. `context` is authenticated, but not encrypted. */
 export interface Cipher {

@@ -84,7 +84,7 @@ export interface MemoryPlan {
   readonly keepsYoungGenerationSmall: boolean;
   /** Whether V8's old generation may grow more between collections, which saves CPU time. */
   readonly collectsOldGenerationRarely: boolean;
-  /** Whether checkpoints are compressed in the thread pool, which relieves the event loop but takes memory. */
+  /** Whether checkpoints are compressed in a worker thread, which relieves the event loop but takes memory. */
   readonly compressesInBackground: boolean;
   /** How much buffer memory may grow before dead buffers are collected. Infinity leaves it to V8. */
   readonly deadBufferBytesMax: number;

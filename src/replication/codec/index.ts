@@ -3,6 +3,7 @@ export * from './backup-records.js';
 export * from './configuration.js';
 export { MalformedFrame } from './malformed.js';
 export * from './disk/checkpoint-file.js';
+export { joinedCrc } from './disk/joined-crc.js';
 export * from './disk/entry-pack.js';
 export * from './disk/journal.js';
 export * from './disk/record-cipher.js';

@@ -26,6 +26,7 @@ import type { Crc32 } from '../../../foundation/ports/index.js';
 import type { Configuration } from '../../raft/index.js';
 import { putConfiguration, readConfiguration } from '../configuration.js';
 import { asMalformed, expectEnd, MalformedFrame, putId, putSafe } from '../malformed.js';
+import { joinedCrc } from './joined-crc.js';
 
 export const CHECKPOINT_VERSION = 1;
 const HEADER_MAGIC = 0x51434b50;
@@ -43,6 +44,18 @@ export const HEADER_SECTION_BYTES_MAX = 64 * 1024;
 const FRAME_BYTES_MAX = 640 * 1024 * 1024;
 /** LZ4's maximum compression ratio. A frame that claims a higher ratio is corrupt. */
 const RATIO_MAX = 256;
+
+/** An LZ4 frame with a single uncompressed block has these bytes before the block, and these after it. */
+const STORED_HEAD_BYTES = 11;
+const STORED_TAIL_BYTES = 4;
+const STORED_FLAGS = 0x40;
+const UNCOMPRESSED_BLOCK = 2 ** 31;
+
+/** The CRCs of a frame's bytes before and after compression. */
+export interface FrameCrcs {
+  readonly plain: number;
+  readonly packed: number;
+}
 
 export interface CheckpointHeader {
   readonly group: GroupId;
@@ -100,11 +113,30 @@ export function encodeCheckpointHeader(header: CheckpointHeader, crc32: Crc32): 
   return endSection(w);
 }
 
+/**
+ * Computes a frame's CRCs, in a single pass if it stores its bytes uncompressed. Without `plain`, the plain CRC of a
+ * compressed frame is -1.
+ */
+export function frameCrcs(packed: Uint8Array, plain: Uint8Array | null, crc32: Crc32): FrameCrcs {
+  const storedEnd = packed.length - STORED_TAIL_BYTES;
+  const storedBytes = storedEnd - STORED_HEAD_BYTES;
+  const view = new DataView(packed.buffer, packed.byteOffset, packed.length);
+  const isStored =
+    storedBytes > 0 &&
+    packed[4] === STORED_FLAGS &&
+    view.getUint32(STORED_HEAD_BYTES - 4, true) === UNCOMPRESSED_BLOCK + storedBytes;
+  if (!isStored) return { plain: plain === null ? -1 : crc32(plain), packed: crc32(packed) };
+  const plainCrc = crc32(plain ?? packed.subarray(STORED_HEAD_BYTES, storedEnd));
+  const beforeTail = joinedCrc(crc32(packed.subarray(0, STORED_HEAD_BYTES)), plainCrc, storedBytes);
+  return { plain: plainCrc, packed: crc32(packed.subarray(storedEnd), beforeTail) };
+}
+
 export function encodeFrameSection(
   number: number,
   packed: Uint8Array,
   plain: Uint8Array,
   crc32: Crc32,
+  crcs = frameCrcs(packed, plain, crc32),
 ): Uint8Array {
   const w = new ByteWriter(FRAME_SECTION_BYTES);
   beginSection(w);
@@ -112,8 +144,8 @@ export function encodeFrameSection(
   w.u32(number);
   w.u32(packed.length);
   w.u32(plain.length);
-  w.u32(crc32(plain));
-  w.u32(crc32(packed, crc32(w.buffer.subarray(SECTION_HEAD_BYTES, w.length))));
+  w.u32(crcs.plain);
+  w.u32(joinedCrc(crc32(w.buffer.subarray(SECTION_HEAD_BYTES, w.length)), crcs.packed, packed.length));
   return endSection(w);
 }
 
@@ -205,8 +237,14 @@ export function decodeFrameOrFooter(body: Uint8Array): FrameSection | Checkpoint
 }
 
 /** Verifies the CRC that covers both a frame section and the compressed bytes that follow it. */
-export function isFrameIntact(section: Uint8Array, packed: Uint8Array, crc: number, crc32: Crc32): boolean {
-  return crc32(packed, crc32(section.subarray(0, section.length - 4))) === crc;
+export function isFrameIntact(
+  section: Uint8Array,
+  packed: Uint8Array,
+  crc: number,
+  crc32: Crc32,
+  packedCrc = crc32(packed),
+): boolean {
+  return joinedCrc(crc32(section.subarray(0, section.length - 4)), packedCrc, packed.length) === crc;
 }
 
 export function isFooter(section: FrameSection | CheckpointFooter): section is CheckpointFooter {

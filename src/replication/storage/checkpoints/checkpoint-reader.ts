@@ -5,6 +5,7 @@
 import {
   assert,
   InvariantError,
+  Scratch,
   UnknownSnapshotFormat,
   UnknownVersionError,
 } from '../../../foundation/base/index.js';
@@ -13,9 +14,11 @@ import {
   decodeFrameOrFooter,
   FOOTER_SECTION_BYTES,
   FRAME_SECTION_BYTES,
+  frameCrcs,
   HEADER_SECTION_BYTES_MAX,
   isFooter,
   isFrameIntact,
+  joinedCrc,
   MalformedFrame,
   readSectionHead,
   SECTION_HEAD_BYTES,
@@ -110,11 +113,14 @@ class CheckpointScan {
     const { crc32, compressor } = this.deps;
     if (section.number !== this.frames)
       throw damaged(`found frame ${section.number}, expected ${this.frames}`);
-    this.read(section.packedBytes, (packed) => {
-      if (!isFrameIntact(body, packed, section.crc, crc32))
+    this.take(section.packedBytes, (packed) => {
+      const crcs = frameCrcs(packed, null, crc32);
+      this.crc = joinedCrc(this.crc, crcs.packed, packed.length);
+      if (!isFrameIntact(body, packed, section.crc, crc32, crcs.packed))
         throw damaged(`frame ${section.number}: CRC mismatch`);
       const plain = compressor.decompress(packed, section.plainBytes);
-      if (plain.length !== section.plainBytes || crc32(plain) !== section.plainCrc) {
+      const plainCrc = crcs.plain < 0 ? crc32(plain) : crcs.plain;
+      if (plain.length !== section.plainBytes || plainCrc !== section.plainCrc) {
         throw damaged(`frame ${section.number}: decompressed data does not match its size or CRC`);
       }
       this.frames++;
@@ -137,15 +143,22 @@ class CheckpointScan {
     this.deps.timers.soon(() => this.done(null, facts)); // outside `guard`, which must not catch the caller's errors
   }
 
-  /** Reads exactly `length` bytes; `use` may throw. */
+  /** Like `take`, and adds the bytes to the file's CRC. */
   private read(length: number, use: (bytes: Uint8Array) => void): void {
+    this.take(length, (bytes) => {
+      this.crc = this.deps.crc32(bytes, this.crc);
+      use(bytes);
+    });
+  }
+
+  /** Reads exactly `length` bytes; `use` may throw. */
+  private take(length: number, use: (bytes: Uint8Array) => void): void {
     if (this.position + length > this.fileBytes) throw truncated(this.fileBytes, this.position + length);
     this.ahead.take(length, (error, bytes) => {
       if (error) return this.done(error, null);
       this.guard(() => {
         if (bytes.length !== length) throw truncated(this.position + bytes.length, this.position + length);
         this.position += length;
-        this.crc = this.deps.crc32(bytes, this.crc);
         use(bytes);
       });
     });
@@ -220,9 +233,10 @@ export function asCorrupt(thrown: unknown): StorageError {
 const AHEAD_BYTES = 1024 * 1024;
 /**
  * Space reserved at the front of each buffer. When a read spans two buffers, the rest of the old buffer is copied
- * there.
+ * there. The margin grows in steps of this size when a rest doesn't fit, so that the next one will.
  */
 const MARGIN_BYTES = 256 * 1024;
+const MARGIN_BYTES_MAX = 2 * AHEAD_BYTES;
 const NOTHING = new Uint8Array(0);
 
 type Use = (error: Error | null, bytes: Uint8Array) => void;
@@ -242,6 +256,7 @@ export class ReadAhead {
   /** The buffers behind `next` and `bytes`. */
   private nextBuffer: Uint8Array = NOTHING;
   private buffer: Uint8Array = NOTHING;
+  private marginBytes = MARGIN_BYTES;
   private isReading = false;
   private failure: Error | null = null;
   private wanted = 0;
@@ -293,8 +308,9 @@ export class ReadAhead {
     const rest = this.bytes.subarray(this.at);
     const length = rest.length + this.next.length;
     let memory = this.nextBuffer;
-    let begin = MARGIN_BYTES - rest.length;
+    let begin = this.marginBytes - rest.length;
     if (begin < 0) {
+      this.marginBytes = Math.min(MARGIN_BYTES_MAX, Math.ceil(rest.length / MARGIN_BYTES) * MARGIN_BYTES);
       memory = new Uint8Array(length);
       memory.set(this.next, rest.length);
       begin = 0;
@@ -311,9 +327,9 @@ export class ReadAhead {
     const length = Math.min(this.fileBytes - this.readTo, Math.max(AHEAD_BYTES, bytesMin));
     if (length === 0) return;
     this.isReading = true;
-    if (this.nextBuffer.length < MARGIN_BYTES + length)
-      this.nextBuffer = new Uint8Array(MARGIN_BYTES + length);
-    const into = this.nextBuffer.subarray(MARGIN_BYTES, MARGIN_BYTES + length);
+    const { marginBytes } = this;
+    if (this.nextBuffer.length < marginBytes + length) this.nextBuffer = new Uint8Array(marginBytes + length);
+    const into = this.nextBuffer.subarray(marginBytes, marginBytes + length);
     this.file.read(this.readTo, into, (error, bytes) => {
       this.isReading = false;
       this.readTo += length;
@@ -356,6 +372,7 @@ class PrefixScan {
   private frames = 0;
   private position = 0;
   private crc = 0;
+  private readonly buffer = new Scratch(MARGIN_BYTES_MAX);
 
   constructor(
     private readonly file: OpenFile,
@@ -373,7 +390,7 @@ class PrefixScan {
         if (isHeader) {
           decodeCheckpointHeader(body, this.deps.crc32);
           this.advance();
-        } else this.frame(body);
+        } else this.frame(body.slice()); // copy it, because the next read reuses the buffer
       });
     });
   }
@@ -400,7 +417,7 @@ class PrefixScan {
       this.deps.timers.soon(() => this.end());
       return;
     }
-    this.file.read(this.position, new Uint8Array(length), (error, bytes) => {
+    this.file.read(this.position, this.buffer.take(length), (error, bytes) => {
       if (error instanceof StorageError) return this.end();
       if (error) return this.done(error, { bytes: 0, crc: 0 });
       if (bytes.length !== length) return this.end();

@@ -4,8 +4,20 @@
  * durable, and is then published with a rename and a directory fsync. A crash before that leaves a temporary file,
  * never a partial checkpoint.
  */
-import { ByteWriter, EMPTY_BYTES, InvariantError } from '../../../foundation/base/index.js';
-import { encodeCheckpointFooter, encodeCheckpointHeader, encodeFrameSection } from '../../codec/index.js';
+import {
+  BUFFERS,
+  ByteWriter,
+  EMPTY_BYTES,
+  InvariantError,
+  POOLED_BYTES_MAX,
+} from '../../../foundation/base/index.js';
+import {
+  encodeCheckpointFooter,
+  encodeCheckpointHeader,
+  encodeFrameSection,
+  frameCrcs,
+  joinedCrc,
+} from '../../codec/index.js';
 import {
   REUSED_RESULT_BYTES_MAX,
   type Clock,
@@ -82,6 +94,8 @@ const SLICE_MS = 1;
 const SLICE_MS_PER_GARBAGE = 40;
 const SLICE_MS_MAX = 5;
 const SLICE_FRAMES_MAX = 16;
+/** A slice stays small enough for a pooled buffer, with room for the headers of its frames. */
+const SLICE_BYTES_MAX = POOLED_BYTES_MAX - 4096;
 /**
  * The target rate, at which a million 150-byte items take less than two seconds. A writer that is behind processes
  * several frames per slice, and a writer that is ahead waits.
@@ -98,10 +112,7 @@ const GARBAGE_SHARE_URGENT = 1 / 20;
 const WAIT_MS = 50;
 /** A large frame is passed to the file in pieces of this size. */
 const PIECE_BYTES = 2 * 1024 * 1024;
-/**
- * Only the bytes after these are compressed in the background. The threads that do it keep memory for the life of the
- * process, which would be more than the data of a small shard.
- */
+/** Only the bytes after these are compressed in the background, so that a small shard starts no thread. */
 const BACKGROUND_FROM_BYTES = 64 * 1024 * 1024;
 
 /**
@@ -110,6 +121,7 @@ const BACKGROUND_FROM_BYTES = 64 * 1024 * 1024;
  */
 class BodyWriter {
   position = 0;
+  /** The CRC of the header and of all frames so far, even if they aren't written yet. */
   private crc = 0;
   private frames = 0;
   private plainBytes = 0;
@@ -119,10 +131,12 @@ class BodyWriter {
   /** Frames that haven't been passed to the file yet. */
   private ready: Uint8Array | null = null;
   /** The buffers for the next slice and the previous slice, which may still be being written. */
-  private buffers: [ByteWriter, ByteWriter] = [new ByteWriter(4096), new ByteWriter(4096)];
-  /** The chunks of a slice that is being compressed in the background, and the buffer that holds them. */
-  private chunks: Uint8Array[] = [];
-  private readonly chunkBuffer = new ByteWriter(1024);
+  private buffers: [ByteWriter, ByteWriter] = [new ByteWriter(4096, BUFFERS), new ByteWriter(4096, BUFFERS)];
+  /** A slice that is being compressed in the background, and the offset of the end of each chunk in it. */
+  private readonly chunkBuffer = new ByteWriter(0, BUFFERS);
+  private chunkEnds: number[] = [];
+  /** The source's last chunk, if the previous slice had no room for it. */
+  private leftOver: Uint8Array | null = null;
   /**
    * A chunk with a large item takes several slices: one to read it, one to compress it, and more to write it in pieces.
    */
@@ -137,13 +151,20 @@ class BodyWriter {
     private readonly deps: WriterDeps,
     private readonly file: OpenFile,
     private readonly source: SnapshotSource,
-    private readonly done: Done,
+    private readonly onDone: Done,
   ) {}
 
   run(meta: CheckpointMeta): void {
     this.dueMs = this.deps.clock.monoMs();
     this.ready = encodeCheckpointHeader(meta, this.deps.crc32);
+    this.crc = this.deps.crc32(this.ready);
     this.next();
+  }
+
+  /** No write may be in progress. */
+  private done(error: Error | null): void {
+    for (const { buffer } of [...this.buffers, this.chunkBuffer]) BUFFERS.give(buffer);
+    this.onDone(error);
   }
 
   /** Takes the next step: writes any ready frames, starts another slice, or finishes the file. */
@@ -160,12 +181,12 @@ class BodyWriter {
         else this.next();
       });
       this.scheduleSlice();
-    } else if (this.isSourceDone && this.chunks.length === 0) this.finish();
+    } else if (this.isSourceDone && this.chunkEnds.length === 0) this.finish();
     else this.scheduleSlice();
   }
 
   private scheduleSlice(): void {
-    if (this.isSourceDone || this.isSliceDue || this.ready !== null || this.chunks.length > 0) return;
+    if (this.isSourceDone || this.isSliceDue || this.ready !== null || this.chunkEnds.length > 0) return;
     this.isSliceDue = true;
     this.whenDue(() => {
       this.isSliceDue = false;
@@ -179,19 +200,23 @@ class BodyWriter {
         if (!this.isWriting) this.done(this.failure);
         return;
       }
-      if (this.chunks.length === 0) this.next();
-      else this.deps.compressor.compressInBackground?.(this.chunks, (frames) => this.onCompressed(frames));
+      if (this.chunkEnds.length === 0) this.next();
+      else this.compressInBackground();
     });
   }
 
-  private onCompressed(frames: readonly Uint8Array[]): void {
-    if (this.failure !== null) return;
-    const [, out] = this.buffers;
-    this.chunks.forEach((plain, i) => this.addFrame(out, plain, frames[i] as Uint8Array));
-    this.chunks = [];
-    this.chunkBuffer.reset();
-    this.ready = out.view();
-    this.next();
+  private compressInBackground(): void {
+    const { chunkBuffer, chunkEnds } = this;
+    const chunks = chunkEnds.map((end, i) => chunkBuffer.buffer.subarray(chunkEnds[i - 1] ?? 0, end));
+    this.deps.compressor.compressInBackground?.(chunks, (frameOf) => {
+      if (this.failure !== null) return;
+      const [, out] = this.buffers;
+      chunks.forEach((plain, i) => this.addFrame(out, plain, frameOf(i)));
+      this.chunkEnds = [];
+      chunkBuffer.reset();
+      this.ready = out.view();
+      this.next();
+    });
   }
 
   /**
@@ -232,9 +257,15 @@ class BodyWriter {
     const isInBackground =
       compressor.compressInBackground !== undefined && this.plainBytes >= BACKGROUND_FROM_BYTES;
     for (let left = SLICE_FRAMES_MAX; left > 0; left--) {
-      const plain = this.source.next(this.deps.chunkBytes);
+      const plain = this.leftOver ?? this.source.next(this.deps.chunkBytes);
+      this.leftOver = null;
       if (plain === null) {
         this.isSourceDone = true;
+        break;
+      }
+      const sliceBytes = out.length + this.chunkBuffer.length;
+      if (sliceBytes > 0 && sliceBytes + plain.length > SLICE_BYTES_MAX) {
+        this.leftOver = plain;
         break;
       }
       this.plainBytes += plain.length;
@@ -246,9 +277,8 @@ class BodyWriter {
       if (!isInBackground) this.addFrame(out, plain, compressor.compress(plain));
       else {
         // Copy the chunk, because the source reuses its memory.
-        const at = this.chunkBuffer.length;
         this.chunkBuffer.bytes(plain);
-        this.chunks.push(this.chunkBuffer.view().subarray(at));
+        this.chunkEnds.push(this.chunkBuffer.length);
       }
       const nowMs = clock.monoMs();
       if (nowMs <= this.dueMs || nowMs >= untilMs) break;
@@ -277,18 +307,23 @@ class BodyWriter {
 
   /** Counts a frame, and returns its header: a section with the frame's number, lengths and checksums. */
   private sectionOf(plain: Uint8Array, packed: Uint8Array): Uint8Array {
-    return encodeFrameSection(this.frames++, packed, plain, this.deps.crc32);
+    const { crc32 } = this.deps;
+    const crcs = frameCrcs(packed, plain, crc32);
+    const section = encodeFrameSection(this.frames++, packed, plain, crc32, crcs);
+    this.crc = joinedCrc(crc32(section, this.crc), crcs.packed, packed.length);
+    return section;
   }
 
   private finish(): void {
     const footer = encodeCheckpointFooter(this.frames, this.plainBytes, this.crc, this.deps.crc32);
-    runSteps([(next) => this.write(footer, next), (next) => this.file.sync(next)], this.done);
+    runSteps([(next) => this.write(footer, next), (next) => this.file.sync(next)], (error) =>
+      this.done(error),
+    );
   }
 
   private write(bytes: Uint8Array, done: Done): void {
     const at = this.position;
     this.position += bytes.length;
-    this.crc = this.deps.crc32(bytes, this.crc);
     this.file.write(at, bytes, done);
   }
 }

@@ -44,6 +44,7 @@ import {
   ALL_SLOTS,
   keepShape,
   assert,
+  BUFFERS,
   ByteReader,
   ByteWriter,
   concatBytes,
@@ -126,7 +127,7 @@ export class KvSnapshotSource implements SnapshotSource {
   private readonly head: (Uint8Array | (() => Uint8Array))[];
   private readonly items: FrozenDatabases;
   private readonly item = new Item();
-  private readonly writer = new ByteWriter(4096);
+  private readonly writer = new ByteWriter(0, BUFFERS);
   /** The records of `item` that are not written yet, if it is a large collection. */
   private records: ForestWalk | null = null;
   private readonly record = emptyRecordView();
@@ -215,6 +216,8 @@ export class KvSnapshotSource implements SnapshotSource {
   release(): void {
     this.records = null;
     this.valueRest = EMPTY_BYTES;
+    BUFFERS.give(this.writer.buffer);
+    this.writer.buffer = EMPTY_BYTES;
     this.items.release();
   }
 }

@@ -7,7 +7,8 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { MetricsRegistry, Prng } from '../../../../src/foundation/base/index.js';
 import { systemClock, systemTimers } from '../../../../src/adapters/index.js';
 import { crc32 } from '../../../../src/adapters/hashes.js';
-import { loadFastCompressor, lz4Compressor } from '../../../../src/adapters/disk/lz4.js';
+import { lz4Compressor, lz4CompressorWithThread } from '../../../../src/adapters/disk/lz4.js';
+import { Lz4Thread } from '../../../../src/adapters/disk/lz4-thread.js';
 import { nodeFiles } from '../../../../src/adapters/disk/node-files.js';
 import type { Compressor } from '../../../../src/foundation/ports/index.js';
 import { openCheckpoints } from '../../../../src/replication/storage/index.js';
@@ -15,12 +16,33 @@ import { CONFIGURATION, StorageWorld } from './harness.js';
 
 const hasTool = spawnSync('lz4', ['--version']).status === 0;
 const NO_TOOL = 'needs the lz4 tool (Debian: apt-get install lz4)';
-const fastCompressor = loadFastCompressor(true);
-const NO_NATIVE = 'needs the optional package lz4-napi';
+const withThread = lz4CompressorWithThread();
+const require = createRequire(import.meta.url);
 
 function sample(prng: Prng, bytes: number): Uint8Array {
   const letters = prng.pick([1, 2, 16, 256]);
   return new Uint8Array(bytes).map(() => prng.below(letters));
+}
+
+/** Runs of random bytes and repetitions, with lengths and distances around the format's limits. */
+function patchwork(prng: Prng, bytes: number): Uint8Array {
+  const plain = new Uint8Array(bytes);
+  for (let at = 0; at < bytes;) {
+    const distance = prng.pick([0, 0, 0, 1, 2, 3, 4, 5, 8, 100, 65_535, 65_536]);
+    const end = Math.min(bytes, at + prng.pick([1, 14, 128, 255, 269, 524]) + prng.below(8));
+    for (; at < end; at++)
+      plain[at] = distance === 0 || distance > at ? prng.below(256) : (plain[at - distance] as number);
+  }
+  return plain;
+}
+
+function variedChunks(): Uint8Array[] {
+  const prng = new Prng(8);
+  const sizes = [...Array(300).keys(), 5_000, 65_536, 70_000, 300_000];
+  return [
+    ...sizes.flatMap((bytes) => [sample(prng, bytes), patchwork(prng, bytes)]),
+    new Uint8Array(100_000),
+  ];
 }
 
 describe('LZ4', () => {
@@ -41,30 +63,49 @@ describe('LZ4', () => {
     expect(lz4Compressor.compress(new Uint8Array(MIB + 1)).length).toBeGreaterThan(MIB);
   });
 
-  it("lz4js and lz4-napi read each other's frames", async (context) => {
-    const { compressInBackground } = fastCompressor;
-    if (compressInBackground === undefined) return context.skip(NO_NATIVE);
-    const native = createRequire(import.meta.url)('lz4-napi') as {
-      decompressFrameSync(frame: Buffer): Buffer;
-    };
-    const prng = new Prng(8);
-    const chunks = [...Array(300).keys(), 65_536, 70_000, 300_000].map((bytes) => sample(prng, bytes));
-    chunks.push(new Uint8Array(100_000));
-    const frames = await new Promise<Uint8Array[]>((resolve) => compressInBackground(chunks, resolve));
-    expect(frames.at(-1)?.length).toBeLessThan(1000);
-    chunks.forEach((plain, i) => {
-      expect(Buffer.compare(lz4Compressor.decompress(frames[i] as Uint8Array, plain.length), plain)).toBe(0);
-      expect(Buffer.compare(fastCompressor.decompress(frames[i] as Uint8Array, plain.length), plain)).toBe(0);
-      expect(native.decompressFrameSync(Buffer.from(lz4Compressor.compress(plain))).equals(plain)).toBe(true);
-      const packed = fastCompressor.compress(plain);
-      expect(Buffer.compare(packed, frames[i] as Uint8Array)).toBe(0);
-    });
+  it.each([
+    ['lz4js', 'compress', 'decompress'],
+    ['lz4-napi', 'compressFrameSync', 'decompressFrameSync'],
+  ])('exchanges frames with %s, which earlier releases used', (name, compress, decompress) => {
+    const library = require(name) as Record<string, (bytes: Buffer) => Uint8Array>;
+    const call = (method: string, bytes: Uint8Array): Uint8Array =>
+      library[method]?.(Buffer.from(bytes)) as Uint8Array;
+    for (const plain of variedChunks()) {
+      const packed = lz4Compressor.compress(plain);
+      expect(Buffer.compare(lz4Compressor.decompress(packed, plain.length), plain)).toBe(0);
+      expect(Buffer.compare(call(decompress, packed), plain)).toBe(0);
+      expect(Buffer.compare(lz4Compressor.decompress(call(compress, plain), plain.length), plain)).toBe(0);
+    }
   });
 
-  it('compresses in the thread pool only if asked to, and leaves the environment unchanged', () => {
-    const before = { ...process.env };
-    expect(loadFastCompressor(false).compressInBackground).toBeUndefined();
-    expect(process.env).toEqual(before);
+  it('compresses text that follows bytes which it has hurried through', () => {
+    const prng = new Prng(6);
+    const noise = Uint8Array.from({ length: 100_000 }, () => prng.below(256));
+    const rows = Array.from({ length: 3000 }, (_, id) => ({ id, balance: prng.below(1000), isActive: true }));
+    const text = Buffer.from(JSON.stringify(rows));
+    const { length } = lz4Compressor.compress(Buffer.concat([noise, text]));
+    expect(length).toBeLessThan(noise.length + text.length / 3);
+  });
+
+  it('writes the same frames in its thread, also for calls that overlap', async () => {
+    const chunks = variedChunks();
+    const compressAll = (some: Uint8Array[]): Promise<Uint8Array[]> =>
+      new Promise((resolve) =>
+        withThread.compressInBackground?.(some, (frameOf) => resolve(some.map((_, i) => frameOf(i).slice()))),
+      );
+    const frames = (await Promise.all([chunks.slice(0, 604), chunks.slice(604)].map(compressAll))).flat();
+    chunks.forEach((plain, i) =>
+      expect(Buffer.compare(frames[i] as Uint8Array, lz4Compressor.compress(plain))).toBe(0),
+    );
+  });
+
+  it('has a thread that works, so that it needs no fallback to the event loop', async () => {
+    const lengths = await new Promise((resolve) =>
+      new Lz4Thread(0).compress([new Uint8Array(100)], (blocks) =>
+        resolve(blocks?.map(({ length }) => length)),
+      ),
+    );
+    expect(lengths).toEqual([11]);
   });
 
   it.each([
@@ -73,12 +114,11 @@ describe('LZ4', () => {
     ['a match before the start', [0x10, 7, 2, 0, 0], /2 bytes before 1/],
     ['a distance of zero', [0x10, 7, 0, 0, 0], /0 bytes before 1/],
     ['no literals at its end', [0x10, 7, 1, 0], /LZ4 block is truncated/],
-  ])('rejects a block with %s before decompressing it', (_what, block, message) => {
+  ])('rejects a block with %s', (_what, block, message) => {
     const header = lz4Compressor.compress(new Uint8Array(0)).slice();
     new DataView(header.buffer).setUint32(header.length - 4, block.length, true);
     const frame = Buffer.concat([header, Uint8Array.from(block), new Uint8Array(4)]);
     expect(() => lz4Compressor.decompress(frame, 1000)).toThrow(message);
-    expect(() => fastCompressor.decompress(frame, 1000)).toThrow(message);
   });
 
   it('throws if the length is not the expected one, and on every frame that ends early', () => {
@@ -106,23 +146,6 @@ describe('LZ4', () => {
     }
   });
 
-  it('lz4-napi rejects a wrong length, and on a corrupt frame throws or returns the expected length', () => {
-    const prng = new Prng(9);
-    const plain = Uint8Array.from({ length: 2_000 }, () => prng.below(2));
-    const packed = lz4Compressor.compress(plain).slice();
-    expect(() => fastCompressor.decompress(packed, 1_999)).toThrow(/more than 1999/);
-    expect(() => fastCompressor.decompress(packed, 2_001)).toThrow(/expected 2001/);
-    for (let at = 0; at < packed.length; at++) {
-      const damaged = packed.slice();
-      damaged[at] = (damaged[at] as number) ^ (1 << prng.below(8));
-      try {
-        expect(fastCompressor.decompress(damaged, plain.length).length).toBe(plain.length);
-      } catch (error) {
-        expect((error as Error).message).toMatch(/LZ4/);
-      }
-    }
-  });
-
   it('reads what the lz4 tool wrote, with its checksums and sizes', (context) => {
     if (!hasTool) context.skip(NO_TOOL);
     const plain = sample(new Prng(4), 200_000);
@@ -132,17 +155,17 @@ describe('LZ4', () => {
     }
   });
 
-  it.for(['lz4js', 'lz4-napi'])(
+  it.for(['the event loop', 'the thread'])(
     'the lz4 tool reads a whole checkpoint file from %s',
     async (name, context) => {
-      if (name === 'lz4-napi' && fastCompressor === lz4Compressor) context.skip(NO_NATIVE);
+      const usesThread = name === 'the thread';
       if (!hasTool) context.skip(NO_TOOL);
       const directory = mkdtempSync(join(tmpdir(), 'quorate-lz4-'));
       onTestFinished(() => rmSync(directory, { recursive: true, force: true }));
       let backgroundBytes = 0;
       const compressInBackground: Compressor['compressInBackground'] = (plain, done) => {
         for (const chunk of plain) backgroundBytes += chunk.length;
-        fastCompressor.compressInBackground?.(plain, done);
+        withThread.compressInBackground?.(plain, done);
       };
       const store = openCheckpoints({
         ...new StorageWorld().ports,
@@ -152,13 +175,13 @@ describe('LZ4', () => {
         directory,
         files: nodeFiles,
         crc32,
-        compressor: name === 'lz4js' ? lz4Compressor : { ...fastCompressor, compressInBackground },
+        compressor: usesThread ? { ...withThread, compressInBackground } : lz4Compressor,
       });
       const prng = new Prng(5);
-      const sizes = [70_000, 100, 260_000, 1_500_000, ...Array<number>(40).fill(50_000)];
+      const sizes = [70_000, 100, 260_000, 1_600_000, ...Array<number>(40).fill(50_000)];
       const samples = sizes.map((bytes) => sample(prng, bytes));
-      // lz4-napi changes to the thread pool among the second samples.
-      const filler = Array<Uint8Array>(name === 'lz4js' ? 0 : 240).fill(new Uint8Array(256 * 1024));
+      // The thread takes over among the second samples.
+      const filler = Array<Uint8Array>(usesThread ? 240 : 0).fill(new Uint8Array(256 * 1024));
       const chunks = [...samples, ...filler, ...samples.slice(4), ...samples];
       const reused = new Uint8Array(Math.max(...sizes));
       let at = 0;
@@ -176,7 +199,7 @@ describe('LZ4', () => {
       const read = spawnSync('lz4', ['-d', '-c', `${directory}/checkpoints/g1/9-2.ckpt`], { maxBuffer: 1e8 });
       expect(read.status).toBe(0);
       expect(Buffer.compare(read.stdout, Buffer.concat(chunks))).toBe(0);
-      expect(backgroundBytes > 0).toBe(name === 'lz4-napi');
+      expect(backgroundBytes > 0).toBe(usesThread);
       expect(backgroundBytes).toBeLessThan(4_000_000);
     },
   );
