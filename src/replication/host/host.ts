@@ -266,6 +266,7 @@ export class Host implements ShardHost {
   stop(): void {
     this.turns.stop();
     for (const replica of this.replicas.values()) replica.stop();
+    this.checkpoints.stopWriting();
     this.inbox.clear();
   }
 

@@ -239,6 +239,8 @@ export interface CheckpointStore {
     done: (error: Error | null, pointer: CheckpointPointer | null, bytes: number) => void,
     pace?: () => CheckpointPace,
   ): void;
+  /** Call when the node stops. Unfinished and later writes fail with `ABORTED`, and release their memory at once. */
+  stopWriting(): void;
   /**
    * Verifies all CRCs and feeds the state to the loader incrementally. On any error, the loader is dropped. `bytes` is
    * the file's size. `pace` defaults to `full`. Use `gentle` if the node is serving clients (see

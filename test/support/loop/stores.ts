@@ -279,6 +279,10 @@ export class MemoryCheckpointStore implements CheckpointStore {
     this.later(step);
   }
 
+  stopWriting(): void {
+    // A write owns no pooled buffers here.
+  }
+
   load(
     group: number,
     pointer: CheckpointPointer,

@@ -31,7 +31,7 @@ import {
 } from '../../../foundation/ports/index.js';
 import type { CheckpointMeta, CheckpointPace } from '../api.js';
 import { closeAfter, runSteps } from '../atomic-file.js';
-import { toError } from '../errors.js';
+import { StorageError, toError } from '../errors.js';
 
 export interface WriterDeps {
   readonly files: Files;
@@ -42,6 +42,19 @@ export interface WriterDeps {
   /** Approximate size of one frame before compression. */
   readonly chunkBytes: number;
   readonly pace: () => CheckpointPace;
+  readonly writers: Writers;
+}
+
+/** The writers that still read their sources, and so own pooled buffers. */
+export class Writers {
+  readonly active = new Set<{ abort(): void }>();
+  isStopped = false;
+
+  /** See `CheckpointStore.stopWriting`. */
+  stop(): void {
+    this.isStopped = true;
+    for (const writer of this.active) writer.abort();
+  }
 }
 
 export interface CheckpointPaths {
@@ -155,16 +168,32 @@ class BodyWriter {
   ) {}
 
   run(meta: CheckpointMeta): void {
+    this.deps.writers.active.add(this);
+    if (this.deps.writers.isStopped) return this.abort();
     this.dueMs = this.deps.clock.monoMs();
     this.ready = encodeCheckpointHeader(meta, this.deps.crc32);
     this.crc = this.deps.crc32(this.ready);
     this.next();
   }
 
+  abort(): void {
+    this.failure ??= new StorageError('ABORTED', 'the node has stopped');
+    if (!this.isWriting) return this.done(this.failure);
+    // The write still reads one of the buffers, and a stopped node may never learn of its end.
+    for (const { buffer } of this.buffers) BUFFERS.disown(buffer);
+    this.release();
+  }
+
   /** No write may be in progress. */
   private done(error: Error | null): void {
-    for (const { buffer } of [...this.buffers, this.chunkBuffer]) BUFFERS.give(buffer);
+    this.release();
     this.onDone(error);
+  }
+
+  private release(): void {
+    if (!this.deps.writers.active.delete(this)) return;
+    for (const { buffer } of [...this.buffers, this.chunkBuffer]) BUFFERS.give(buffer);
+    this.source.release();
   }
 
   /** Takes the next step: writes any ready frames, starts another slice, or finishes the file. */
@@ -315,6 +344,7 @@ class BodyWriter {
   }
 
   private finish(): void {
+    this.release();
     const footer = encodeCheckpointFooter(this.frames, this.plainBytes, this.crc, this.deps.crc32);
     runSteps([(next) => this.write(footer, next), (next) => this.file.sync(next)], (error) =>
       this.done(error),

@@ -40,7 +40,7 @@ import {
   type CheckpointInfo,
 } from './checkpoint-reader.js';
 import { FileReceiver, throttledTimers, type ReceiverEnd } from './checkpoint-receiver.js';
-import { writeCheckpoint } from './checkpoint-writer.js';
+import { writeCheckpoint, Writers } from './checkpoint-writer.js';
 import { StorageError } from '../errors.js';
 import { closeAfter, runSteps } from '../atomic-file.js';
 
@@ -72,6 +72,7 @@ type Received = (error: Error | null, receiver: CheckpointReceiver | null) => vo
 
 class FileCheckpoints implements CheckpointStore {
   private readonly inUse: CheckpointsInUse;
+  private readonly writers = new Writers();
   private readonly created: Counter;
   private readonly loaded: Counter;
   /** Counts the partially received files that were deleted. */
@@ -109,13 +110,18 @@ class FileCheckpoints implements CheckpointStore {
     const temporary = this.inUse.beginTemporary(group);
     this.inUse.beginFile(group, file);
     const sinceMs = this.deps.clock.monoMs();
-    const deps = { ...this.deps, chunkBytes: this.deps.chunkBytes ?? CHUNK_BYTES, pace };
+    const deps = {
+      ...this.deps,
+      chunkBytes: this.deps.chunkBytes ?? CHUNK_BYTES,
+      pace,
+      writers: this.writers,
+    };
     const end = (error: Error | null, bytes: number): void => {
       // Release the point-in-time state, so that the values that were overwritten in the meantime can be freed.
       source.release();
       this.inUse.endTemporary(group, temporary);
       if (error) {
-        this.onFailure('write', group, index, error);
+        if (!this.writers.isStopped) this.onFailure('write', group, index, error);
         done(error, null, 0);
       } else {
         this.created.inc();
@@ -131,6 +137,10 @@ class FileCheckpoints implements CheckpointStore {
       if (directoryError) return end(directoryError, 0);
       writeCheckpoint(deps, { directory, temporary, file }, meta, source, end);
     });
+  }
+
+  stopWriting(): void {
+    this.writers.stop();
   }
 
   load(
