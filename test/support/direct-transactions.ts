@@ -19,11 +19,10 @@ import { isAcrossShards } from '../../src/server/gateway/transactions/batches.js
 import {
   mayStreamAcrossShards,
   TransactionCoordinator,
-  type Outcome,
   type TransactionCoordinatorDeps,
 } from '../../src/server/gateway/transactions/coordinator.js';
 import { planOf } from '../../src/server/gateway/transactions/plans.js';
-import { isSliced, isWriteOp } from '../../src/shard/protocol/index.js';
+import { isSliced, isWriteOp, keepResult } from '../../src/shard/protocol/index.js';
 import type { Clock, Timers } from '../../src/foundation/ports/index.js';
 import { ShardMap, type ShardEntry } from '../../src/foundation/topology/index.js';
 
@@ -99,7 +98,7 @@ export class DirectTransactions {
     if (first === undefined) return fixedResultOf(plan);
     if (!isAcrossShards(plan)) return this.runStep(map.shardIdOfSlot(first.slot), first.request);
     for (const isOrdered of [false, true]) {
-      const outcomes: Outcome[] = [];
+      const results: Uint8Array[] = [];
       const isRead = !isWriteOp(request[0] as number);
       const attempt = {
         plan,
@@ -114,11 +113,13 @@ export class DirectTransactions {
         deadline: () => 0,
         flags: 0,
       };
-      this.coordinator.run(attempt, (outcome) => outcomes.push(outcome));
+      this.coordinator.run(attempt, (outcome) => {
+        const result =
+          outcome.kind === 'done' ? outcome.results[0] : 'result' in outcome ? outcome.result : undefined;
+        if (result !== undefined) results.push(keepResult(result, 0, result.length));
+      });
       while (this.tasks.length > 0) this.tasks.shift()?.();
-      const [outcome] = outcomes;
-      if (outcome?.kind === 'done') return outcome.results[0] as Uint8Array;
-      if (outcome !== undefined && 'result' in outcome) return outcome.result;
+      if (results[0] !== undefined) return results[0];
     }
     throw new Error('the transaction has no result after two attempts');
   }

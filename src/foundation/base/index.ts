@@ -38,6 +38,7 @@ export * from './node-info.js';
 export * from './ownership.js';
 export * from './plural.js';
 export * from './prng.js';
+export * from './scratch-writer.js';
 export * from './sequence-window.js';
 export * from './shapes.js';
 export * from './short-lists.js';

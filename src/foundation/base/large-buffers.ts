@@ -6,7 +6,7 @@
  * a slice at a time.
  */
 import { noteAllocation } from './allocations.js';
-import { POOLED_BYTES_MAX } from './buffer-pool.js';
+import { BUFFERS, POOLED_BYTES_MAX } from './buffer-pool.js';
 import { ByteWriter, copyBytes, EMPTY_BYTES, type Slab } from './bytes.js';
 
 /** A command or frame above this size is large. It must not be modified once it has been passed on. */
@@ -23,6 +23,13 @@ export function isLarge(bytes: number): boolean {
 export function keepCommand(bytes: Uint8Array, start: number, end: number, slab?: Slab): Uint8Array {
   if (isLarge(end - start)) return bytes.subarray(start, end);
   return slab === undefined ? copyBytes(bytes, start, end) : slab.copy(bytes, start, end);
+}
+
+/** Like `keepCommand`, for a command that is later passed to `BUFFERS.give`. */
+export function holdCommand(bytes: Uint8Array, start: number, end: number, slab: Slab): Uint8Array {
+  return BUFFERS.hasSize(end - start)
+    ? BUFFERS.copy(bytes, start, end)
+    : keepCommand(bytes, start, end, slab);
 }
 
 export interface BufferUser {

@@ -376,6 +376,7 @@ export class HeldRequest {
     readonly handle: number,
     /** The request's position among all of the gateway's requests. */
     readonly sequence: number,
+    /** Held in `BUFFERS` until the request leaves `ClientQueue.held`. */
     readonly request: Uint8Array,
     readonly origin: Origin,
   ) {}

@@ -5,7 +5,12 @@
  * Nothing here charges the work budget or throws, so a command may do this work after it has changed something.
  */
 import type { ByteWriter } from '../../foundation/base/index.js';
-import { RESULT_BYTES_MAX } from '../protocol/index.js';
+import {
+  COPIED_RESULT_BYTES_MAX,
+  largerResultBuffer,
+  moveResult,
+  RESULT_BYTES_MAX,
+} from '../protocol/index.js';
 import { PIECE_BYTES } from '../store/index.js';
 import { stepsForBytes, type Pausable, type WorkBudget } from '../compute/index.js';
 
@@ -14,8 +19,6 @@ import { stepsForBytes, type Pausable, type WorkBudget } from '../compute/index.
  * during a pause, and after its key is replaced or removed, until the request ends.
  */
 export const LONG_VALUE_BYTES = 1024 * 1024;
-/** A result up to this size is copied in one piece when its buffer is full. */
-const SHORT_RESULT_BYTES_MAX = 4 * 1024 * 1024;
 /** More than a request adds to its result in one slice, apart from long values. */
 const HEADROOM_BYTES = 3 * 1024 * 1024;
 
@@ -70,7 +73,7 @@ export function* appendOnlyValue(work: WorkBudget, w: ByteWriter, source: Uint8A
 /** Whether a long result could outgrow its buffer within one slice, once it has `count` more bytes. */
 export function needsRoom(w: ByteWriter, count = 0): boolean {
   const length = w.length + count;
-  return length > SHORT_RESULT_BYTES_MAX && length + headroomOf(length) > w.buffer.length;
+  return length > COPIED_RESULT_BYTES_MAX && length + headroomOf(length) > w.buffer.length;
 }
 
 /**
@@ -83,11 +86,12 @@ function headroomOf(length: number): number {
 
 /** Moves the writer to a larger buffer. Nothing may be written meanwhile. */
 export function* makeRoom(work: WorkBudget, w: ByteWriter, count = 0): Pausable<void> {
-  const buffer = new Uint8Array(
+  const buffer = largerResultBuffer(
+    w,
     Math.max(2 * w.buffer.length, w.length + count + headroomOf(w.length + count) + PIECE_BYTES),
   );
   yield* copyInPieces(work, buffer, 0, w.view());
-  w.buffer = buffer;
+  moveResult(w, buffer);
 }
 
 /** Whether the table should borrow this value. A borrowed value keeps its whole buffer in memory, so it must be most of it. */

@@ -7,6 +7,7 @@ export * from './resp/error-texts.js';
 export * from './resp/reply-writer.js';
 export * from './resp/sliced-encoder.js';
 export * from './result.js';
+export * from './result-buffers.js';
 export * from './slot-migration-encoding.js';
 export * from './transaction-encoding.js';
 export * from './watch-encoding.js';

@@ -23,7 +23,6 @@
  */
 import {
   ByteReader,
-  copyBytes,
   decodeLatin1,
   ERROR_REASONS,
   putLink,
@@ -192,8 +191,6 @@ export const RESULT_BYTES_MAX = 64 * 1024 * 1024;
 export const SLICED_RESULT_BYTES_MAX = 256 * 1024 * 1024;
 /** A result that is sent in slices may take this fraction of the memory. Every replica keeps a write's. */
 const SLICED_REPLY_SHARE = 1 / 4;
-/** The buffer of a longer result is never overwritten, so that its receivers don't have to copy it. */
-export const LONG_RESULT_BYTES = 1024 * 1024;
 const ERROR_TEXT_BYTES_MAX = 1024;
 
 export function putOk(w: ByteWriter): void {
@@ -428,17 +425,6 @@ export function slicedReplyBytesMaxOf(
   mostBytes = SLICED_RESULT_BYTES_MAX,
 ): number {
   return Math.max(leastBytes, Math.min(mostBytes, (memoryBytes || Infinity) * SLICED_REPLY_SHARE));
-}
-
-/** Returns the result `bytes[start, end)` in a form that stays valid. */
-export function keepResult(bytes: Uint8Array, start: number, end: number): Uint8Array {
-  return end - start > LONG_RESULT_BYTES ? bytes.subarray(start, end) : copyBytes(bytes, start, end);
-}
-
-/** Call this after delivering the result in `w`. If the result is long, it leaves the buffer to the receiver. */
-export function releaseResult(w: ByteWriter): void {
-  if (w.buffer.length > LONG_RESULT_BYTES) w.buffer = new Uint8Array(4096);
-  w.reset();
 }
 
 export interface StreamHandle {

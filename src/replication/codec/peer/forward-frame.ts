@@ -117,10 +117,11 @@ export interface ForwardVisitor extends NodeReportVisitor, RelayVisitor, BusFram
 
 /** The base class for the writers. It handles a header whose item count is filled in at the end. */
 class BatchWriter {
-  protected readonly w = new ByteWriter(4096);
   private items = 0;
   /** The position of the item count in the frame, or 0 before the first `begin`. */
   private countAt = 0;
+
+  constructor(protected readonly w = new ByteWriter(4096)) {}
 
   /** The number of items since `begin`. */
   get count(): number {

@@ -2,9 +2,9 @@
 import type { AccessControl } from '../../access/index.js';
 import {
   assert,
-  ByteWriter,
   encodeUtf8,
   LargeBuffers,
+  ScratchWriter,
   type InputBudget,
   type MetricsRegistry,
   type MonoMs,
@@ -21,7 +21,7 @@ import {
   type Tracer,
 } from '../../../foundation/ports/index.js';
 import { RESP_ROUTINGS, type RespListener, type RespRouting } from '../../../foundation/settings/index.js';
-import { Request, SCRATCH_BYTES_KEPT_MAX, type CommandGateway } from '../../gateway/port.js';
+import { Request, type CommandGateway } from '../../gateway/port.js';
 import type {
   Interests,
   KeyChanges,
@@ -190,7 +190,8 @@ class Server implements RespServer, ConnectionDeps {
   readonly messages: ClusterMessages;
   readonly shardMessages: ShardMessages;
   readonly tracking: Tracking;
-  scratch = new ByteWriter(1024);
+  private readonly scratchWriter = new ScratchWriter();
+  readonly scratch = this.scratchWriter.writer;
 
   private readonly routings: readonly ListenerRouting[];
   /** The connections to listeners for data. */
@@ -313,6 +314,7 @@ class Server implements RespServer, ConnectionDeps {
   close(done: () => void): void {
     assert(this.onAllClosed === null, 'the RESP server was closed twice');
     this.acceptsClients = false;
+    this.scratchWriter.release();
     this.onAllClosed = done;
     for (const connection of this.allConnections()) connection.quit();
     if (this.connectionCount === 0) return this.deps.timers.soon(done);
@@ -472,7 +474,7 @@ class Server implements RespServer, ConnectionDeps {
 
   private shrinkScratch(): void {
     this.transactions.shrink();
-    if (this.scratch.buffer.length > SCRATCH_BYTES_KEPT_MAX) this.scratch = new ByteWriter(1024);
+    this.scratchWriter.release();
   }
 
   private reject(stream: ByteStream, reason: 'limit' | 'stopping'): StreamHandler {

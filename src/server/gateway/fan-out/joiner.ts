@@ -3,7 +3,14 @@
  * whenever they have done enough for one event loop turn.
  */
 import { assert, ByteReader, ByteWriter, EMPTY_BYTES, readU32 } from '../../../foundation/base/index.js';
-import { ARRAY_HEAD_BYTES, putArray, skipHead, Tag } from '../../../shard/protocol/index.js';
+import {
+  ARRAY_HEAD_BYTES,
+  giveResult,
+  putArray,
+  skipHead,
+  Tag,
+  takeResultBytes,
+} from '../../../shard/protocol/index.js';
 import type { Pausable } from '../../../shard/compute/index.js';
 import type { ResultStreams } from '../streams/result-streams.js';
 import { headOfTables, isProblem, resultOf, tablesOf } from './results.js';
@@ -19,6 +26,8 @@ export type JoinerStreams = Pick<ResultStreams, 'join' | 'discard' | 'sliceBytes
 export class Joiner {
   /** The work that is left in this turn, in copied bytes. */
   private bytesLeft: number;
+  /** The buffers of the joined results. */
+  private readonly buffers: Uint8Array[] = [];
 
   constructor(private readonly streams: JoinerStreams) {
     this.bytesLeft = SLICES_PER_TURN * streams.sliceBytes;
@@ -60,7 +69,7 @@ export class Joiner {
     }
     if (arrays.some(isStream))
       return this.streams.join(arrayHead(arrayOfElement.length), arrays, arrayOfElement);
-    const w = new ByteWriter(arrays.reduce((sum, { length }) => sum + length, ARRAY_HEAD_BYTES));
+    const w = this.writerOf(arrays.reduce((sum, { length }) => sum + length, ARRAY_HEAD_BYTES));
     putArray(w, arrayOfElement.length);
     const readers = arrays.map((array) => new ByteReader(array, ARRAY_HEAD_BYTES));
     for (const index of arrayOfElement) {
@@ -93,13 +102,24 @@ export class Joiner {
     this.bytesLeft = SLICES_PER_TURN * this.streams.sliceBytes;
   }
 
+  /** Call this when the joined results have been delivered. */
+  release(): void {
+    for (const buffer of this.buffers.splice(0)) giveResult(buffer);
+  }
+
+  private writerOf(resultBytes: number): ByteWriter {
+    const w = new ByteWriter(0);
+    this.buffers.push((w.buffer = takeResultBytes(resultBytes)));
+    return w;
+  }
+
   /** Leaves out the first `skippedBytes` of each piece. */
   private *concat(
     head: Uint8Array,
     pieces: readonly Uint8Array[],
     skippedBytes: number,
   ): Pausable<Uint8Array> {
-    const w = new ByteWriter(pieces.reduce((sum, { length }) => sum + length - skippedBytes, head.length));
+    const w = this.writerOf(pieces.reduce((sum, { length }) => sum + length - skippedBytes, head.length));
     w.bytes(head);
     for (const piece of pieces) {
       this.bytesLeft -= ELEMENT_BYTES;

@@ -10,6 +10,7 @@
 import {
   ByteWriter,
   copyBytes,
+  ScratchWriter,
   type ErrorReason,
   type GroupId,
   type MonoMs,
@@ -25,12 +26,11 @@ import {
   isMarkerCall,
   hasTag,
   isWriteOp,
-  keepResult,
   Op,
   putFailed,
   Tag,
 } from '../../../shard/protocol/index.js';
-import type { Tracer } from '../../../foundation/ports/index.js';
+import { COPIED_FRAME_BYTES_MAX, type Tracer } from '../../../foundation/ports/index.js';
 import { QUEUE_ID_COUNT } from '../client-queue.js';
 import type { GatewayMetrics } from '../gateway-metrics.js';
 import { CommandSpans, shardAttributes } from '../pending/command-spans.js';
@@ -42,7 +42,8 @@ import { firstHop, type Relays } from './relays.js';
 const HOPS_MAX = 3;
 /** The limit on a peer's pending commands. Beyond it, commands are rejected with OVERLOADED. */
 const PENDING_BYTES_MAX = 64 * 1024 * 1024;
-const FRAME_BYTES_MAX = 4 * 1024 * 1024;
+/** A frame with several responses stays small enough for its buffer to be reused, with the last response's head. */
+const FRAME_BYTES_MAX = COPIED_FRAME_BYTES_MAX - 64;
 /**
  * The limit on responses buffered for a peer whose link is full. At half the limit, that peer's new commands are
  * rejected. Beyond the limit, a read with a long result is rejected too.
@@ -98,7 +99,8 @@ export interface ForwardServerDeps {
 
 /** The responses to one node, sent either directly or through one relay. */
 class PeerReplies implements CommandSink {
-  private readonly writer = new ForwardResponseWriter();
+  private readonly frame = new ScratchWriter();
+  private readonly writer = new ForwardResponseWriter(this.frame.writer);
   private readonly scratch = new ByteWriter(128);
   private open = false;
   pendingUnits = 0;
@@ -111,7 +113,7 @@ class PeerReplies implements CommandSink {
    * True once the link has broken. Responses are then dropped, because the forwarding node may have restarted and
    * reused the request IDs.
    */
-  dead = false;
+  private dead = false;
   readonly spans: CommandSpans | null;
 
   constructor(
@@ -176,10 +178,18 @@ class PeerReplies implements CommandSink {
     if (!this.open) return;
     this.open = false;
     const frame = this.writer.finish();
-    if (this.held.length === 0 && this.server.send(this.node, this.via, frame)) return;
-    // Keep a copy, because the writer reuses its buffer.
-    this.held.push(copyBytes(frame));
-    this.heldBytes += frame.length;
+    if (this.held.length > 0 || !this.server.send(this.node, this.via, frame)) {
+      // Keep a copy, because the writer reuses its buffer.
+      this.held.push(copyBytes(frame));
+      this.heldBytes += frame.length;
+    }
+    this.frame.release();
+  }
+
+  onLinkDown(): void {
+    this.dead = true;
+    this.open = false;
+    this.frame.release();
   }
 
   /** Sends as many buffered frames as the link accepts. */
@@ -199,19 +209,19 @@ class PeerReplies implements CommandSink {
     const mayBeLong = bytes[start] !== Tag.failed && bytes[start] !== Tag.stream && !this.dead;
     if (end - start <= server.sources.wholeBytesMax || !mayBeLong) return this.add(id, bytes, start, end);
     scratch.reset();
-    server.sources.openWhole(keepResult(bytes, start, end), kind, scratch);
+    server.sources.openWhole(bytes.subarray(start, end), kind, scratch);
     this.add(id, scratch.buffer, 0, scratch.length);
   }
 
   private add(id: number, bytes: Uint8Array, start: number, end: number): void {
     if (this.dead) return;
+    if (this.writer.bytes + end - start > FRAME_BYTES_MAX) this.flush();
     if (!this.open) {
       this.open = true;
       this.writer.begin(this.server.mapVersion());
       this.server.scheduleFlush();
     }
     this.writer.add(id, bytes, start, end);
-    if (this.writer.bytes > FRAME_BYTES_MAX) this.flush();
   }
 }
 
@@ -325,7 +335,7 @@ export class ForwardServer {
   onLinkDown(node: NodeId): void {
     for (const [key, replies] of this.replies) {
       if (firstHop(replies.node, replies.via) !== node) continue;
-      replies.dead = true;
+      replies.onLinkDown();
       this.replies.delete(key);
     }
   }

@@ -8,6 +8,7 @@
  * flight to `onLost`. If there is no link to a node, frames go through a relay (relays.ts).
  */
 import {
+  BUFFERS,
   ByteReader,
   Consistency,
   ERROR_REASONS,
@@ -15,6 +16,7 @@ import {
   keepShape,
   must,
   reasonFromNumber,
+  ScratchWriter,
   Slab,
   type Histogram,
   type MonoMs,
@@ -37,9 +39,9 @@ import { firstHop, type Relays } from './relays.js';
 const BATCH_COMMANDS_MAX = 4096;
 /**
  * The size limit of a frame with several commands. Only a frame with a single command can be larger, so batching never
- * pushes a frame over the link's size limit.
+ * makes a frame too large for its buffer to be reused. The margin is for the last command's head.
  */
-const BATCH_BYTES_MAX = 8 * 1024 * 1024;
+const BATCH_BYTES_MAX = COPIED_FRAME_BYTES_MAX - 1024;
 const BATCH_NUMBERS = 1 << 20;
 /** A batch is dropped this long after its last deadline, unless one of its commands is still pending. */
 const BATCH_GRACE_MS = 2000;
@@ -52,7 +54,7 @@ class Batch {
   readonly handles: number[] = [];
   /** Start and end of each command in the frame. */
   readonly commands: number[] = [];
-  /** Null until the frame is sent. */
+  /** Null until the frame is sent. It is held in `BUFFERS` until the batch is dropped. */
   frame: Uint8Array | null = null;
   pending = 0;
   lastDeadlineMs: MonoMs = -Infinity;
@@ -83,6 +85,7 @@ interface Route {
 
 /** The frame that is being built for one node. */
 interface Outbox {
+  readonly scratch: ScratchWriter;
   readonly writer: ForwardRequestWriter;
   batch: Batch | null;
 }
@@ -128,7 +131,7 @@ export class ShardForwarder {
   private sweptAtMs: MonoMs = -Infinity;
   private readonly reader = new ByteReader(new Uint8Array(0));
   private readonly wholeResults: WholeResults;
-  stopped = false;
+  private stopped = false;
 
   constructor(private readonly deps: ShardForwarderDeps) {
     this.nextNumber = deps.firstBatch % BATCH_NUMBERS;
@@ -213,6 +216,14 @@ export class ShardForwarder {
     for (const outbox of this.outboxes.values()) this.flushOutbox(outbox);
   }
 
+  /** Forgets all commands. Nothing is sent afterward. */
+  stop(): void {
+    this.stopped = true;
+    for (const { scratch } of this.outboxes.values()) scratch.release();
+    this.outboxes.clear();
+    for (const batch of [...this.batches.values()]) this.drop(batch);
+  }
+
   /** Call this before the responses of each frame. */
   onResponses(): void {
     this.receivedAtMs = this.deps.now();
@@ -233,7 +244,7 @@ export class ShardForwarder {
       if (mayBeResent(bytes, start)) this.handTo(this.deps.keep, batch, position, handle);
       this.deps.sink.onResult(handle, bytes, start, end);
     }
-    if (batch.pending === 0) this.batches.delete(batch.number);
+    if (batch.pending === 0) this.drop(batch);
   }
 
   /** Fetches a long result, which then counts as the command's response. */
@@ -256,7 +267,7 @@ export class ShardForwarder {
       batch.handles[position] = -1;
       batch.pending--;
       this.handTo(onLost, batch, position, handle);
-      if (batch.pending === 0) this.batches.delete(batch.number);
+      if (batch.pending === 0) this.drop(batch);
     };
     if (onProgress()) table.mark(table.indexOf(handle), Mark.fetching);
     this.wholeResults.fetch(stream, { onProgress, onFetched });
@@ -297,7 +308,7 @@ export class ShardForwarder {
         batch.handles[i] = -1;
         batch.pending--;
       }
-      if (batch.pending === 0) this.batches.delete(batch.number);
+      if (batch.pending === 0) this.drop(batch);
     }
   }
 
@@ -309,7 +320,20 @@ export class ShardForwarder {
   ): T {
     const { commands } = batch;
     const [start, end] = [commands[position * 2] as number, commands[position * 2 + 1] as number];
-    return receiver(handle, batch.frame as Uint8Array, start, end);
+    const frame = batch.frame as Uint8Array;
+    // The receiver may cause the batch to be dropped.
+    BUFFERS.hold(frame);
+    const result = receiver(handle, frame, start, end);
+    BUFFERS.give(frame);
+    return result;
+  }
+
+  /** None of the batch's commands is reported afterward. */
+  private drop(batch: Batch): void {
+    if (this.batches.get(batch.number) !== batch) return;
+    this.batches.delete(batch.number);
+    batch.handles.fill(-1);
+    if (batch.frame !== null) BUFFERS.give(batch.frame);
   }
 
   /**
@@ -327,7 +351,7 @@ export class ShardForwarder {
       if (batch.isToFollower && batch.sentAtMs < lateBeforeMs) late.push(batch);
       else if (nowMs <= batch.lastDeadlineMs + BATCH_GRACE_MS) continue;
       else if (batch.handles.some(isPending)) batch.lastDeadlineMs = nowMs;
-      else this.batches.delete(batch.number);
+      else this.drop(batch);
     }
     for (const batch of late) {
       if ((this.lastSliceMs.get(batch.node) ?? -Infinity) < lateBeforeMs) this.giveUpNeighbor(batch);
@@ -346,7 +370,7 @@ export class ShardForwarder {
       batch.pending--;
       this.handTo(onLost, batch, position, handle);
     }
-    if (batch.pending === 0) this.batches.delete(batch.number);
+    if (batch.pending === 0) this.drop(batch);
   }
 
   private onFailed(
@@ -367,20 +391,19 @@ export class ShardForwarder {
     }
     r.skip(r.u16());
     const leader = r.u32();
-    this.deps.sink.onRejected(
+    this.handTo(
+      (_, ...command) => this.deps.sink.onRejected(handle, reason, leader, ...command),
+      batch,
+      position,
       handle,
-      reason,
-      leader,
-      batch.frame as Uint8Array,
-      batch.commands[position * 2] as number,
-      batch.commands[position * 2 + 1] as number,
     );
   }
 
   private outboxOf(key: number): Outbox {
     let outbox = this.outboxes.get(key);
     if (outbox === undefined) {
-      outbox = { writer: new ForwardRequestWriter(), batch: null };
+      const scratch = new ScratchWriter();
+      outbox = { scratch, writer: new ForwardRequestWriter(scratch.writer), batch: null };
       this.outboxes.set(key, outbox);
     }
     return outbox;
@@ -402,7 +425,7 @@ export class ShardForwarder {
     if (batch === null) return;
     outbox.batch = null;
     const written = finished ?? outbox.writer.finish();
-    const frame = written.length > COPIED_FRAME_BYTES_MAX ? written : this.slab.copy(written);
+    const frame = outbox.scratch.takeOver(written, this.slab);
     batch.frame = frame;
     batch.sentAtMs = this.deps.now();
     if (this.deps.relays.send(batch.node, batch.via, batch.number + 1, frame)) return;
@@ -425,14 +448,13 @@ export class ShardForwarder {
     batch: Batch,
     visit: (handle: number, frame: Uint8Array, start: number, end: number) => void,
   ): void {
-    const frame = batch.frame as Uint8Array;
     for (let i = 0; i < batch.handles.length; i++) {
       const handle = batch.handles[i] as number;
       if (handle < 0) continue;
       batch.handles[i] = -1;
-      visit(handle, frame, batch.commands[i * 2] as number, batch.commands[i * 2 + 1] as number);
+      this.handTo(visit, batch, i, handle);
     }
-    this.batches.delete(batch.number);
+    this.drop(batch);
   }
 }
 

@@ -193,11 +193,16 @@ export class CommandRouter {
     const { nodeId, table, sessionWrites } = this.deps;
     const pendingIndex = table.indexOf(handle);
     if (!this.turnToLeader(route, pendingIndex, flags)) return false;
-    if (sessionWrites.wrap(pendingIndex, route.target === nodeId, bytes, start, end)) {
-      const { wrapped } = sessionWrites;
-      this.send(route, pendingIndex, wrapped.buffer, 0, wrapped.length, flags);
-    } else this.send(route, pendingIndex, bytes, start, end, flags);
+    if (sessionWrites.wrap(pendingIndex, route.target === nodeId, bytes, start, end))
+      this.sendWrapped(route, pendingIndex, flags);
+    else this.send(route, pendingIndex, bytes, start, end, flags);
     return true;
+  }
+
+  private sendWrapped(route: ShardRoute, pendingIndex: number, flags: number): void {
+    const { wrapped } = this.deps.sessionWrites;
+    this.send(route, pendingIndex, wrapped.writer.buffer, 0, wrapped.writer.length, flags);
+    wrapped.release();
   }
 
   /** Like `trySend`, for the bytes of `HeldCommand.copy`. The headers are added in place. */
@@ -208,8 +213,10 @@ export class CommandRouter {
     const operandsAt = HEADROOM_BYTES + COMMAND_HEADER_BYTES;
     let start = HEADROOM_BYTES;
     if (sessionWrites.wrap(pendingIndex, isLocal, copy, start, operandsAt)) {
-      start = operandsAt - sessionWrites.wrapped.length;
-      copy.set(sessionWrites.wrapped.view(), start);
+      const { wrapped } = sessionWrites;
+      start = operandsAt - wrapped.writer.length;
+      copy.set(wrapped.writer.view(), start);
+      wrapped.release();
     }
     if (isLocal) this.send(route, pendingIndex, copy, start, copy.length, flags);
     else {
@@ -566,8 +573,7 @@ export class CommandRouter {
       if (pendingIndex < 0) continue;
       mustWait ||= !table.has(pendingIndex, Mark.late);
       sessionWrites.wrapResolve(pendingIndex);
-      const { buffer, length } = sessionWrites.wrapped;
-      this.send(route, pendingIndex, buffer, 0, length, CommandFlag.write);
+      this.sendWrapped(route, pendingIndex, CommandFlag.write);
     }
     return mustWait;
   }

@@ -865,7 +865,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
       const reason = isUnknown ? 'OUTCOME_UNKNOWN' : 'UNAVAILABLE';
       this.replies.fail(table.handleOf(pendingIndex), reason, 'the node is shutting down');
     }
-    this.forwarder.stopped = true;
+    this.sequencer.stop();
+    this.forwarder.stop();
   }
 }
 

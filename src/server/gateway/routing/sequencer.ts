@@ -13,8 +13,10 @@
 import {
   ALL_SLOTS,
   assert,
+  BUFFERS,
+  copyBytes,
+  holdCommand,
   isLarge,
-  keepCommand,
   Slab,
   type Counter,
   type GroupId,
@@ -117,7 +119,7 @@ export class Sequencer {
       slot: table.slotOf(pendingIndex),
       ...optionsOf(table.clientOf(pendingIndex)),
     };
-    return this.add(pendingIndex, keepCommand(bytes, start, end, this.slab), origin, false);
+    return this.add(pendingIndex, holdCommand(bytes, start, end, this.slab), origin, false);
   }
 
   /** Holds a request until it can run as a cross-shard transaction. */
@@ -143,7 +145,7 @@ export class Sequencer {
       map,
       memory,
     };
-    this.add(pendingIndex, keepCommand(bytes, start, end, this.slab), origin, true).home = home;
+    this.add(pendingIndex, holdCommand(bytes, start, end, this.slab), origin, true).home = home;
   }
 
   /** Holds a command whose shard rejected it with STALE_MAP or no longer exists. */
@@ -184,6 +186,8 @@ export class Sequencer {
 
   private waitForPlacement(queue: ClientQueue, held: HeldRequest, need: Need): void {
     queue.holdAll();
+    // `need` may refer to the request's keys, and is kept beyond the request's deadline.
+    BUFFERS.disown(held.request);
     held.waitsForPlacement = true;
     held.batchRequestsMax = 1;
     this.deps.placements.wait(held.handle, need, () => {
@@ -228,6 +232,11 @@ export class Sequencer {
     queue.endHolding();
     this.holding.delete(queue);
     this.due.delete(queue);
+  }
+
+  /** The held requests are never released after this, but a running transaction may still read them. */
+  stop(): void {
+    for (const { held } of this.holding) for (const { request } of held) BUFFERS.disown(request);
   }
 
   // Deadlines.
@@ -318,8 +327,9 @@ export class Sequencer {
     for (const [index, next] of held.entries()) {
       const progress = this.send(queue, next, waitingShards, inFlightTo);
       if (progress === 'sent') inFlightTo = joinShards(inFlightTo, next.shards[0] as GroupId);
+      if (progress === 'sent' || progress === 'done' || progress === 'awaited') BUFFERS.give(next.request);
+      else held[keptCount++] = next;
       if (progress === 'sent' || progress === 'done') continue;
-      if (progress !== 'awaited') held[keptCount++] = next;
       if (progress === 'skipped') {
         for (const shard of next.shards) waitingShards.add(shard);
         continue;
@@ -520,7 +530,7 @@ export class Sequencer {
     const { table, placements, trials } = this.deps;
     const pendingIndex = table.indexOf(held.handle);
     if (pendingIndex < 0 || result[0] !== Tag.error) return result;
-    const need = needOfTransaction(held, result, table.clientOf(pendingIndex).linkOwner);
+    const need = needOfTransaction(held, copyBytes(result), table.clientOf(pendingIndex).linkOwner);
     if (need instanceof Uint8Array) return need;
     if (!placements.mayWait(need.link)) return placements.errorOf(need);
     if (need.text !== undefined) trials.onKeysApart(held.request);
@@ -537,6 +547,7 @@ export class Sequencer {
     batch.forEach((held, at) => {
       queue.transactionShards = held.shards;
       this.reply(held, results[at] as Uint8Array);
+      BUFFERS.give(held.request);
     });
     queue.transactionShards = null;
   }

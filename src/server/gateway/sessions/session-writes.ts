@@ -19,6 +19,7 @@
 import {
   ByteWriter,
   reasonFromNumber,
+  ScratchWriter,
   Slab,
   type Counter,
   type MonoMs,
@@ -28,7 +29,6 @@ import {
   appendWithoutSession,
   appendWithSession,
   HeaderFlag,
-  SESSION_FIELDS_BYTES,
   COMMAND_HEADER_BYTES,
   hasSession,
   isSessionRejection,
@@ -46,7 +46,6 @@ import type { GatewayClient } from '../request.js';
 
 /** The timeout of each additional attempt to resolve a write whose deadline has passed. */
 const LATE_ATTEMPT_MS = 5000;
-const WRAPPED_BYTES_KEPT_MAX = 64 * 1024;
 const FENCED = Uint8Array.of(Tag.error, KvError.fenced);
 const RESOLVE = Uint8Array.of(Op.resolve, 0, 0, 0);
 
@@ -79,8 +78,9 @@ export interface SessionWritesDeps {
 }
 
 export class SessionWrites {
-  /** A command with its session fields. Valid until the next call to `wrap` or `wrapResolve`. */
-  wrapped = new ByteWriter(256);
+  /** A command with its session fields, from `wrap` or `wrapResolve`. Release it once the command is sent. */
+  readonly wrapped = new ScratchWriter();
+  private readonly inHome = new ScratchWriter();
   private readonly slab = new Slab();
 
   constructor(private readonly deps: SessionWritesDeps) {}
@@ -117,7 +117,7 @@ export class SessionWrites {
       const shard = table.shardOf(pendingIndex);
       const isExpected = home.call.shards.includes(shard);
       if (isExpected) home.call.used.add(shard);
-      const w = new ByteWriter(end - start + SESSION_FIELDS_BYTES);
+      const w = this.inHome.writer;
       // Any other shard rejects the session, and the client sends the call again with its new map.
       appendWithSession(
         w,
@@ -128,6 +128,7 @@ export class SessionWrites {
         HeaderFlag.connectionSession,
       );
       this.wrapInSession(pendingIndex, w.buffer, 0, w.length);
+      this.inHome.release();
     }
     return true;
   }
@@ -138,8 +139,7 @@ export class SessionWrites {
     const number = table.commandNumberOf(pendingIndex);
     table.setSession(pendingIndex, connection, number);
     table.unmark(pendingIndex, Mark.waitsForRoom);
-    this.resetWrapped();
-    connection.send(this.wrapped, number, table.shapeOf(pendingIndex), bytes, start, end);
+    connection.send(this.wrapped.writer, number, table.shapeOf(pendingIndex), bytes, start, end);
     return true;
   }
 
@@ -148,17 +148,11 @@ export class SessionWrites {
     this.wrapInSession(pendingIndex, RESOLVE, 0, RESOLVE.length);
   }
 
-  private resetWrapped(): void {
-    if (this.wrapped.buffer.length > WRAPPED_BYTES_KEPT_MAX) this.wrapped = new ByteWriter(256);
-    this.wrapped.reset();
-  }
-
   private wrapInSession(pendingIndex: number, bytes: Uint8Array, start: number, end: number): void {
     const { table } = this.deps;
-    this.resetWrapped();
     table
       .sessionOf(pendingIndex)
-      ?.append(this.wrapped, table.sessionSequenceOf(pendingIndex), bytes, start, end);
+      ?.append(this.wrapped.writer, table.sessionSequenceOf(pendingIndex), bytes, start, end);
   }
 
   /** Call this when an attempt fails. If the write is in a session, this keeps a copy in case it is resent. */

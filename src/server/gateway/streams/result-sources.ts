@@ -13,7 +13,13 @@ import {
   type NodeId,
 } from '../../../foundation/base/index.js';
 import { bytesOnlyHeldBy } from '../../../shard/store/index.js';
-import { LONG_RESULT_BYTES, putStreamHandle } from '../../../shard/protocol/index.js';
+import {
+  giveResult,
+  holdResult,
+  LONG_RESULT_BYTES,
+  putStreamHandle,
+  RESULT_BUFFERS,
+} from '../../../shard/protocol/index.js';
 import type { ResultSource, StreamOpener } from '../../../shard/kv/index.js';
 import type { Timers } from '../../../foundation/ports/index.js';
 
@@ -136,14 +142,18 @@ export class ResultSources implements StreamOpener {
     return id;
   }
 
-  /** Like `open`, for a complete result, which must not change. */
-  openWhole(result: Uint8Array, kind: RequestKind, out: ByteWriter): void {
+  /** Like `open`, for a complete result that is being delivered. */
+  openWhole(delivered: Uint8Array, kind: RequestKind, out: ByteWriter): void {
+    const result = holdResult(delivered, 0, delivered.length);
     const read: ResultSource['read'] = (position, bytesEnough, w) => {
       const end = Math.min(result.length, position + bytesEnough);
       w.bytes(result, Math.min(position, end), end);
       return end;
     };
-    const close = (): void => void (this.heldBytes[kind] -= result.length);
+    const close = (): void => {
+      this.heldBytes[kind] -= result.length;
+      giveResult(result);
+    };
     this.heldBytes[kind] += result.length;
     this.open({ forests: [], heldBytes: result.length, bufferBytes: 0, read, close }, out);
   }
@@ -191,6 +201,7 @@ export class ResultSources implements StreamOpener {
   poll(nowMs: MonoMs, unusedBytes: number): void {
     this.unusedBytes = unusedBytes;
     this.dropUnused(nowMs);
+    RESULT_BUFFERS.clearIfIdle();
     if (nowMs < this.nextMeasureMs || this.closedWhileMeasuring !== null) return;
     const newestFirst = [...this.byId].reverse();
     const ids = newestFirst.map(([id]) => id);

@@ -13,6 +13,7 @@
  */
 import {
   allocateBytes,
+  BUFFERS,
   ByteReader,
   ByteWriter,
   copyBytes,
@@ -24,7 +25,11 @@ import {
 import { beginStreamFrame, STREAM_FRAME_HEAD_BYTES } from '../../../replication/codec/index.js';
 import {
   ARRAY_HEAD_BYTES,
+  copyResult,
+  disownResult,
+  giveResult,
   heldBytesOf,
+  holdResult,
   isStringTag,
   keepResult,
   KvError,
@@ -55,7 +60,10 @@ const STRING_HEAD_BYTES = 5;
 const ASSEMBLED_BYTES_MAX = SLICED_RESULT_BYTES_MAX + STRING_HEAD_BYTES;
 const TOO_LARGE = Uint8Array.of(Tag.error, KvError.tooLarge);
 
-/** Where a stream's slices may end: between two elements, also inside a `Tag.bytes`, or anywhere. */
+/**
+ * Where a stream's slices may end: between two elements, also inside a `Tag.bytes`, or anywhere. A reader of whole elements
+ * may keep them. Any other reader copies what it reads, so its slices are reused after the next `fill` or `close`.
+ */
 export type SliceEnds = 'elements' | 'strings' | 'anywhere';
 
 export interface ResultStreamsDeps {
@@ -81,6 +89,8 @@ export class ResultStream {
   /** How much of a long string has yet to arrive, and that string if it is being put together. */
   private missingBytes = 0;
   private assembled: Uint8Array | null = null;
+  /** Whether the bytes of `reader` have to be given back. */
+  private isSliceHeld = false;
 
   /** `peer` is null if the reader has the whole result. */
   constructor(
@@ -95,9 +105,16 @@ export class ResultStream {
     return this.reader.end + (this.assembled?.length ?? 0);
   }
 
-  /** Takes the slice at `position`. Returns false if `reader` gets nothing until the rest of a string has arrived. */
+  /** Takes over a complete result that is being delivered. */
+  takeWhole(bytes: Uint8Array, start: number, end: number): this {
+    if (this.ends === 'elements') this.setSlice(keepResult(bytes, start, end));
+    else this.setSlice(holdResult(bytes, start, end), true);
+    return this;
+  }
+
+  /** Copies the slice at `position`. Returns false if `reader` gets nothing until the rest of a string has arrived. */
   take(slice: Uint8Array, next: number): boolean {
-    const { reader, ends, position } = this;
+    const { ends, position } = this;
     const isString = ends !== 'anywhere' && this.missingBytes === 0 && isStringTag(slice[0] as number);
     const stringBytes = isString ? STRING_HEAD_BYTES + readU32(slice, 1) : 0;
     if (stringBytes > slice.length && (ends === 'elements' || slice[0] !== Tag.bytes)) {
@@ -111,8 +128,16 @@ export class ResultStream {
     this.missingBytes -= slice.length;
     if (assembled !== null && this.missingBytes > 0) return false;
     this.assembled = null;
-    reader.reset(assembled ?? slice);
+    if (assembled !== null) this.setSlice(assembled);
+    else if (ends === 'elements') this.setSlice(copyBytes(slice));
+    else this.setSlice(copyResult(slice), true);
     return true;
+  }
+
+  private setSlice(slice: Uint8Array, isHeld = false): void {
+    if (this.isSliceHeld) giveResult(this.reader.buffer);
+    this.isSliceHeld = isHeld;
+    this.reader.reset(slice);
   }
 
   /**
@@ -121,14 +146,14 @@ export class ResultStream {
    */
   fill(): boolean {
     if (this.reader.remaining > 0) return true;
-    this.reader.reset(EMPTY_BYTES);
+    this.setSlice(EMPTY_BYTES);
     if (!this.hasFailed && Number.isNaN(this.requestedMs)) this.peer?.request(this);
     return false;
   }
 
   /** Must be called, also after a failure. */
   close(): void {
-    this.reader.reset(EMPTY_BYTES);
+    this.setSlice(EMPTY_BYTES);
     this.assembled = null;
     this.peer?.close(this);
   }
@@ -324,7 +349,8 @@ export class ResultStreams {
 
   /** Takes over a long result, which is either complete or the handle of a stream. See `ResultStream.fill`. */
   open(bytes: Uint8Array, start: number, end: number, onSlice: () => void, ends?: SliceEnds): ResultStream {
-    if (bytes[start] !== Tag.stream) return wholeStream(keepResult(bytes, start, end), onSlice);
+    if (bytes[start] !== Tag.stream)
+      return new ResultStream(null, 0, onSlice, ends).takeWhole(bytes, start, end);
     const handle = readStreamHandle(bytes, start);
     const pieces = this.takeJoined(handle);
     if (pieces === undefined) return this.openHandle(handle, onSlice, ends);
@@ -336,7 +362,7 @@ export class ResultStreams {
 
   /**
    * Returns the handle of a stream that only this node can read. It consists of `head`, and then of the results
-   * that `order` chooses. Each collection is a handle, or a result that must not change. Its results begin after
+   * that `order` chooses. Each collection is a handle, or a result that is held. Its results begin after
    * `skippedBytes`.
    */
   join(
@@ -346,6 +372,7 @@ export class ResultStreams {
     skippedBytes = ARRAY_HEAD_BYTES,
   ): Uint8Array {
     const id = ++this.lastJoinedId;
+    for (const each of [head, ...collections]) disownResult(each);
     this.joined.set(id, { head, collections, order, skippedBytes, joinedMs: this.deps.now() });
     const w = new ByteWriter(STREAM_HANDLE_BYTES);
     putStreamHandle(w, {
@@ -391,28 +418,34 @@ export class ResultStreams {
     const id = r.u64();
     const peer = this.peers.get(from);
     if (kind === Message.read) this.sendSlice(from, id, r.u64());
-    else if (kind === Message.slice) peer?.onSlice(id, r.u64(), r.u64(), copyBytes(bytes, r.position, end));
+    else if (kind === Message.slice) peer?.onSlice(id, r.u64(), r.u64(), r.view(r.remaining));
     else if (kind === Message.gone) peer?.fail(peer.streams.get(id));
     else if (kind === Message.close) sources.close(id);
     else if (kind === Message.renew) for (sources.renew(id); r.remaining > 0;) sources.renew(r.u64());
   }
 
   private sendSlice(to: NodeId, id: number, position: number): void {
-    const w = messageOf(Message.slice, [id, position, 0], this.sliceBytes + SLICE_MARGIN_BYTES);
+    const { nodeId, sources, send } = this.deps;
+    const w = new ByteWriter(this.sliceBytes + SLICE_MARGIN_BYTES, BUFFERS);
+    putMessage(w, Message.slice, [id, position, 0]);
     const nextAt = w.length - 8;
-    const next = this.deps.sources.read(id, position, w);
-    if (next <= position) return this.sendNumbers(to, Message.gone, [id]);
-    w.putU32(nextAt, Math.floor(next / 2 ** 32));
-    w.putU32(nextAt + 4, next % 2 ** 32);
-    this.send(to, w.view());
+    const next = sources.read(id, position, w);
+    if (next <= position) this.sendNumbers(to, Message.gone, [id]);
+    else {
+      w.putU32(nextAt, Math.floor(next / 2 ** 32));
+      w.putU32(nextAt + 4, next % 2 ** 32);
+      // This node's own request has already waited for a new turn.
+      if (to === nodeId) this.onFrame(to, w.buffer, STREAM_FRAME_HEAD_BYTES, w.length);
+      else send(to, w.view());
+    }
+    BUFFERS.give(w.buffer);
   }
 
   private sendNumbers(to: NodeId, kind: number, numbers: readonly number[]): void {
-    this.send(to, messageOf(kind, numbers, 32).view());
-  }
-
-  private send(to: NodeId, frame: Uint8Array): void {
     const { nodeId, timers, send } = this.deps;
+    const w = new ByteWriter(32);
+    putMessage(w, kind, numbers);
+    const frame = w.view();
     if (to !== nodeId) send(to, frame);
     else timers.soon(() => this.onFrame(to, frame, STREAM_FRAME_HEAD_BYTES, frame.length));
   }
@@ -438,10 +471,8 @@ function wholeStream(result: Uint8Array, onSlice: () => void): ResultStream {
   return stream;
 }
 
-function messageOf(kind: number, numbers: readonly number[], capacityBytes: number): ByteWriter {
-  const w = new ByteWriter(capacityBytes);
+function putMessage(w: ByteWriter, kind: number, numbers: readonly number[]): void {
   beginStreamFrame(w);
   w.u8(kind);
   for (const number of numbers) w.u64(number);
-  return w;
 }

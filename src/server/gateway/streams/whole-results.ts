@@ -3,14 +3,14 @@
  * pending meanwhile, so a failure is handled like any lost response. One result is fetched from each node at a time,
  * which bounds the memory of incomplete results.
  */
-import { allocateBytes, type NodeId } from '../../../foundation/base/index.js';
-import type { StreamHandle } from '../../../shard/protocol/index.js';
+import type { NodeId } from '../../../foundation/base/index.js';
+import { giveResult, takeResultBytes, type StreamHandle } from '../../../shard/protocol/index.js';
 import type { ResultStream, ResultStreams } from './result-streams.js';
 
 export interface ResultReceiver {
   /** Called after each slice from the node, including the slices of earlier results. Returns false to cancel. */
   onProgress(): boolean;
-  /** `result` is null if it couldn't be fetched. */
+  /** `result` is null if it couldn't be fetched. It is valid only during the call. */
   onFetched(result: Uint8Array | null): void;
 }
 
@@ -47,7 +47,10 @@ export class WholeResults {
     else this.queues.set(node, rest);
     for (const { stream } of ended) stream.close();
     rest[0]?.stream.fill();
-    for (const each of ended) each.receiver.onFetched(isComplete(each) ? each.result : null);
+    for (const each of ended) {
+      each.receiver.onFetched(isComplete(each) ? each.result : null);
+      if (each.result !== null) giveResult(each.result);
+    }
   }
 }
 
@@ -56,7 +59,7 @@ function takeSlice(fetch: Fetch): void {
   const at = position - reader.remaining;
   if (reader.remaining === 0) return;
   if (at < 0 || position > fetch.wholeBytes) fetch.stream.hasFailed = true;
-  else (fetch.result ??= allocateBytes(fetch.wholeBytes)).set(reader.view(reader.remaining), at);
+  else (fetch.result ??= takeResultBytes(fetch.wholeBytes)).set(reader.view(reader.remaining), at);
 }
 
 function isComplete({ stream, wholeBytes }: Fetch): boolean {

@@ -13,6 +13,7 @@
 import {
   appendCommand,
   assert,
+  BUFFERS,
   ByteReader,
   ByteWriter,
   Consistency,
@@ -218,15 +219,17 @@ export class TransactionCoordinator {
 
   constructor(private readonly deps: TransactionCoordinatorDeps) {}
 
-  /** `done` is never called from inside this call. */
+  /** `done` is never called from inside this call. The outcome's results are valid only while it runs. */
   run(attempt: Attempt, done: (outcome: Outcome) => void): void {
     const { deps } = this;
     attempt.wave?.onStart();
+    const joiner = new Joiner(deps.streams);
     const onOutcome = (outcome: Outcome): void => {
       this.running.delete(attempt);
       deps.metrics.transactions[labelOf(outcome, attempt.isRead)].inc();
       attempt.wave?.onOutcome();
       done(outcome);
+      joiner.release();
     };
     const onProgress = (): void => {
       const transaction = this.running.get(attempt);
@@ -234,7 +237,7 @@ export class TransactionCoordinator {
       attempt.onProgress?.();
     };
     const bytesMax = this.replyBytesMaxOf(attempt);
-    const run = { attempt, joiner: new Joiner(deps.streams), bytesMax };
+    const run = { attempt, joiner, bytesMax };
     const steps = attempt.isRead && !attempt.isOrdered ? readAndValidate(run) : this.commit(run);
     new StepRunner(deps, steps, attempt, bytesMax, onProgress, onOutcome).advance();
   }
@@ -608,7 +611,7 @@ function stepOf(
 ): Step {
   let bytes = STEP_HEAD_BYTES;
   for (const index of indexes) bytes += NESTED_LENGTH_BYTES + (pieces[index] as Piece).request.length;
-  const w = writerIn(memory, bytes);
+  const w = memory === undefined ? new ByteWriter(bytes, BUFFERS) : writerIn(memory, bytes);
   begin(w);
   putRoutingEpoch(w.buffer, 0, views.get(shard)?.routingEpoch ?? 0);
   for (const index of indexes) {

@@ -2,17 +2,19 @@
  * Sends the steps of one attempt at a cross-shard transaction (coordinator.ts), and holds their replies. Long replies
  * count toward the node's memory for clients, and the streams that they name are renewed until the attempt ends.
  */
-import type {
-  ClientMemory,
-  GroupId,
-  MemoryAccount,
-  MemoryConsumer,
-  MonoMs,
+import {
+  BUFFERS,
+  type ClientMemory,
+  type GroupId,
+  type MemoryAccount,
+  type MemoryConsumer,
+  type MonoMs,
 } from '../../../foundation/base/index.js';
 import {
   allowSlices,
+  giveResult,
   handlesOfPart,
-  keepResult,
+  holdResult,
   markAsBatch,
   Op,
   putFailed,
@@ -39,6 +41,7 @@ export type SubmitStep = (client: GatewayClient, request: Request) => void;
 
 export interface Step {
   readonly shard: GroupId;
+  /** Given to `BUFFERS` once the steps that are sent together have their replies. */
   readonly request: Uint8Array;
   readonly flags: number;
 }
@@ -76,6 +79,8 @@ export class StepRunner<T extends { readonly kind: string }> implements GatewayC
   readonly queue = new ClientQueue();
   private sent: readonly Step[] = [];
   private replies: Uint8Array[] = [];
+  /** The replies to all steps so far. The outcome may consist of parts of them. */
+  private readonly heldReplies: Uint8Array[] = [];
   private repliedBytes = 0;
   private missing = 0;
   /** The sizes of the long replies to `sent`, including those for which memory is reserved. */
@@ -101,6 +106,8 @@ export class StepRunner<T extends { readonly kind: string }> implements GatewayC
   }
 
   advance(): void {
+    for (const { request } of this.sent) BUFFERS.give(request);
+    this.sent = [];
     const next = this.steps.next(this.replies);
     if (next.done === true) return this.end(next.value);
     if (next.value === undefined) {
@@ -151,7 +158,7 @@ export class StepRunner<T extends { readonly kind: string }> implements GatewayC
     if (isArray && this.repliedBytes > this.bytesMax && this.sent.length > 1)
       this.replies[at] = DROPPED_REPLY;
     else {
-      this.replies[at] = keepResult(bytes, start, end);
+      this.heldReplies.push((this.replies[at] = holdResult(bytes, start, end)));
       if (isLong) this.count(at, size);
     }
     if (--this.missing === 0) this.advance();
@@ -198,5 +205,6 @@ export class StepRunner<T extends { readonly kind: string }> implements GatewayC
       else stream.close();
     }
     this.done(outcome);
+    for (const reply of this.heldReplies) giveResult(reply);
   }
 }

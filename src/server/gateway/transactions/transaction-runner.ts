@@ -8,7 +8,7 @@
  * Invariant: a request gets the error of an aborted attempt only if it ran alone, or would have had to wait just as
  * long alone.
  */
-import type { GroupId, MonoMs } from '../../../foundation/base/index.js';
+import { BUFFERS, type GroupId, type MonoMs } from '../../../foundation/base/index.js';
 import {
   isLockedResult,
   isSliced,
@@ -294,6 +294,8 @@ export class TransactionRunner {
       onProgress: isBatch ? undefined : () => void (extendedMs += this.onProgress(first)),
     };
     if (isBatch && !isRead) this.running.set(attempt, members);
+    // A member may give up, and leave its queue, before the attempt ends.
+    for (const { request } of requests) BUFFERS.hold(request);
     coordinator.run(attempt, (outcome) => {
       this.running.delete(attempt);
       if (batch !== null && outcome.kind === 'done') this.batcherOf(member).onSuccess(batch, this.deps.now());
@@ -326,6 +328,7 @@ export class TransactionRunner {
           this.failAfterWait(members, outcome.result);
         for (const each of members) this.finish(each, null);
       }
+      for (const { request } of requests) BUFFERS.give(request);
     });
   }
 

@@ -30,6 +30,7 @@ import {
   lengthOf,
   PREFIX_FULL,
   putBytes,
+  reserveResult,
   RESULTS_FULL,
   Rejection,
   rejectOverLimit,
@@ -430,6 +431,8 @@ export class CommandContext implements CollectionHost {
     const { found, work } = this.state;
     const { valueBytes, valueStart } = found;
     work.ensure(stepsForBytes(to - from));
+    // A write's result may be stored, and a script has its own writer, so neither would give the buffer back.
+    if (this.local !== null && this.request.script === null) reserveResult(out, to - from);
     if (to - from <= LONG_VALUE_BYTES) return putBytes(out, valueBytes, valueStart + from, valueStart + to);
     out.u8(Tag.bytes);
     out.u32(to - from);

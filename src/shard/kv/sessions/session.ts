@@ -1,6 +1,7 @@
 /** One session's record in a shard, with its stored replies. The table of sessions is in sessions.ts. */
 import { copyInto, EMPTY_BYTES, readU32, writeU32, type ByteWriter } from '../../../foundation/base/index.js';
 import {
+  keepResult,
   LONG_RESULT_BYTES,
   RESULT_BYTES_MAX,
   SEQUENCE_MAX,
@@ -273,7 +274,7 @@ export class Session implements SessionGrant {
       if (isSeparate)
         (this.separate ??= new Map<number, Uint8Array>()).set(
           this.sequenceAt(place),
-          bytes.subarray(start, end),
+          keepResult(bytes, start, end),
         );
       else {
         copyInto(this.long, this.longEnd, bytes, start, end);

@@ -4,7 +4,7 @@
  *
  * The callbacks are created in functions of their own. In a stage, they would allocate a context for every command.
  */
-import { EMPTY_BYTES, isLarge, must } from '../../../../../foundation/base/index.js';
+import { BUFFERS, EMPTY_BYTES, isLarge, must } from '../../../../../foundation/base/index.js';
 import { ShardAccess, type NodeCommand } from '../../command-context.js';
 import { ENCODING_SLACK_BYTES } from '../../limits.js';
 import { Resume } from '../command-wait.js';
@@ -63,7 +63,10 @@ function provideBuffer(call: Call): Stop | null {
   const buffer = must(wait.buffer, 'the buffer of a large command');
   if (call.isQueued) client.transaction.commands.useBuffer(buffer.bytes);
   // EXEC takes its buffer from `wait` when it builds the transaction.
-  else if (!call.spec.node?.runsCommands) server.scratch.buffer = buffer.bytes;
+  else if (!call.spec.node?.runsCommands) {
+    BUFFERS.give(server.scratch.buffer);
+    server.scratch.buffer = buffer.bytes;
+  }
   return null;
 }
 
