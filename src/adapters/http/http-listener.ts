@@ -93,7 +93,7 @@ function listen(
   const unsent = new UnsentResponses(() => options.unsentBytesMax, clientMemory);
   const clients = new WeakMap<
     Socket,
-    { readonly caller: Caller & { readonly output: HttpOutput }; readonly holder: HttpHolder }
+    { readonly client: string; readonly caller: Caller & { readonly output: HttpOutput }; readonly holder: HttpHolder }
   >();
   const forHealthChecks = new WeakSet<Socket>();
   const server = createServer(LIMITS, (request, response) => {
@@ -104,7 +104,7 @@ function listen(
       return reject(TLS_ONLY);
     // Node.js would use the first of them, and a proxy may have used another.
     if ((request.headersDistinct['host']?.length ?? 0) > 1) return reject('expected only one Host header\n');
-    const { caller, holder } = must(clients.get(socket), 'the client of a request');
+    const { client, caller, holder } = must(clients.get(socket), 'the client of a request');
     const exchange = new HttpExchange(request, response, caller, {
       input,
       unsent,
@@ -117,9 +117,9 @@ function listen(
       if (!socket.destroyed) onLimit('http_pipeline');
       return void socket.destroy();
     }
-    connections.beginRequest(socket);
+    connections.beginRequest(client);
     response.once('close', () => {
-      if (--holder.openCount === 0) connections.endRequest(socket);
+      if (--holder.openCount === 0) connections.endRequest(client);
     });
     const serve = (): void => handle(exchange, (reply) => exchange.reply(reply));
     // Node.js gives a pipelined response its socket only once the previous response has been sent.
@@ -127,9 +127,10 @@ function listen(
     else response.once('socket', () => process.nextTick(serve));
   });
   server.on('connection', (socket: Socket) => {
-    const onLogin = (user: string): void => connections.onLogin(socket, user);
+    const client = clientOf(socket);
+    const onLogin = (user: string): void => connections.onLogin(client, user);
     const holder = new HttpHolder(socket);
-    clients.set(socket, { caller: { ...callerOf(socket), output: new HttpOutput(), onLogin }, holder });
+    clients.set(socket, { client, caller: { ...callerOf(socket), output: new HttpOutput(), onLogin }, holder });
     addClientHolder(socket, holder);
   });
   const listener = protect === null ? server : listenerBefore(server, protect, forHealthChecks);
@@ -205,17 +206,17 @@ class Connections {
     for (const { socket } of this.open.values()) socket.destroy();
   }
 
-  onLogin(socket: Socket, user: string): void {
-    const connection = this.open.get(clientOf(socket));
+  onLogin(client: string, user: string): void {
+    const connection = this.open.get(client);
     if (connection !== undefined) connection.user = user;
   }
 
-  beginRequest(socket: Socket): void {
-    this.use(clientOf(socket), true);
+  beginRequest(client: string): void {
+    this.use(client, true);
   }
 
-  endRequest(socket: Socket): void {
-    this.use(clientOf(socket), false);
+  endRequest(client: string): void {
+    this.use(client, false);
   }
 
   private use(client: string, isBusy: boolean): void {

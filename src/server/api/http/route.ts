@@ -16,7 +16,7 @@ export const FILE_TYPES = {
 
 export interface Route {
   readonly method: 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE';
-  /** The path may end with `{key}`, which matches the whole rest of the path. */
+  /** The path's third segment may be `{key}`, which matches the whole rest of the path. */
   readonly path: string;
   /** The OpenAPI operation ID, which generated clients use as the method name. */
   readonly id: string;

@@ -40,11 +40,14 @@ import { singleKeyRoutes } from './routes/single-key-routes.js';
 import { watchRoute } from './routes/watch-route.js';
 
 const KEY = '{key}';
+/** In a route's path, a key follows the second segment. */
+const BEFORE_KEY = /^\/[^/]*\/[^/]*\//;
 const NO_SUCH_PATH =
   'unknown path; this port serves the console at /, the API described in /v1/openapi.json, /healthz, /readyz and /metrics';
 
 export class HttpApi {
   private builtRoutes: readonly Route[] | undefined;
+  private routesByPath: ReadonlyMap<string, readonly Route[]> | undefined;
   private noQuery: Route['query'];
   private readonly console: ConsolePages;
   private readonly requestLog: Logger;
@@ -68,6 +71,15 @@ export class HttpApi {
     const admin = adminRoutes(this.deps);
     const keys = [...singleKeyRoutes(), scanRoute(), batchRoute(), callRoute(), watchRoute(), explainRoute()];
     return (this.builtRoutes = [...keys, ...clusterRoutes(this.deps, admin), ...admin, ...operationRoutes()]);
+  }
+
+  private routesAt(path: string): readonly Route[] {
+    if (this.routesByPath === undefined) {
+      const byPath = (this.routesByPath = new Map<string, readonly Route[]>());
+      for (const route of this.routes) byPath.set(route.path, [...(byPath.get(route.path) ?? []), route]);
+    }
+    const beforeKey = BEFORE_KEY.exec(path)?.[0] ?? '';
+    return this.routesByPath.get(beforeKey + KEY) ?? this.routesByPath.get(path) ?? [];
   }
 
   serve(request: HttpRequest, reply: (response: HttpResponse) => void): void {
@@ -108,9 +120,7 @@ export class HttpApi {
     if (page !== null) return page;
     rejectFor(originRejection(request, deps.exposure));
 
-    const atPath = this.routes.filter((route) =>
-      route.path.endsWith(KEY) ? path.startsWith(route.path.slice(0, -KEY.length)) : path === route.path,
-    );
+    const atPath = this.routesAt(path);
     if (atPath.length === 0) return failureResponse({ code: 'NOT_FOUND', message: NO_SUCH_PATH });
     const route = atPath.find((other) => methodsOf(other).includes(request.method));
     if (route === undefined) {
