@@ -2,7 +2,7 @@
  * Moves an application's commands into its upstream connection's queue. It uses the node's parser and passes on only
  * complete commands, so that both count the same commands.
  */
-import { BUFFERS, EMPTY_BYTES, Slab } from '../foundation/base/index.js';
+import { BUFFERS, Slab } from '../foundation/base/index.js';
 import { Parsed, RespParser } from '../server/api/index.js';
 import { COMMANDS, findCommandIndex, type Command } from '../shard/kv/index.js';
 import { hasWord, isWord, textOf } from '../shard/protocol/index.js';
@@ -32,8 +32,8 @@ export class CommandReader {
   private readonly chunks: Uint8Array[] = [];
   /** Older chunks, with the oldest last. `shift` would take linear time in a long backlog. */
   private readonly nextChunks: Uint8Array[] = [];
-  /** The pooled chunk that the parser may still be reading. */
-  private parsedChunk: Uint8Array = EMPTY_BYTES;
+  /** True if the parser has read all input, so that the next chunk needn't wait in the backlog. */
+  private needsInput = true;
   /** An XREAD that is waiting for the IDs that replace `$`. */
   private streamRead: { readonly words: Words; readonly timeoutMs: number } | null = null;
 
@@ -46,12 +46,16 @@ export class CommandReader {
   }
 
   get bufferedBytes(): number {
-    return this.backlogBytes + this.parser.heldBytes + this.parsedChunk.length;
+    return this.backlogBytes + this.parser.heldBytes;
   }
 
   /** Copies the chunk. */
   push(chunk: Uint8Array): void {
     if (this.lastReply !== null) return;
+    if (this.needsInput) {
+      this.needsInput = false;
+      return this.parser.push(chunk);
+    }
     this.chunks.push(BUFFERS.hasSize(chunk.length) ? BUFFERS.copy(chunk) : slab.copy(chunk));
     this.backlogBytes += chunk.length + CHUNK_OVERHEAD_BYTES;
   }
@@ -62,7 +66,6 @@ export class CommandReader {
     for (const chunk of [...this.chunks.splice(0), ...this.nextChunks.splice(0)]) BUFFERS.give(chunk);
     this.backlogBytes = 0;
     this.parser.release();
-    this.setParsedChunk(EMPTY_BYTES);
   }
 
   /** Reads as many commands as the queue takes. If the queue is empty afterward, no complete command is left. */
@@ -79,22 +82,17 @@ export class CommandReader {
       }
       const parsed = parser.next();
       if (parsed === Parsed.more) {
-        if (parser.buffered === 0) this.setParsedChunk(EMPTY_BYTES);
         const chunk = this.takeChunk();
+        this.needsInput = chunk === undefined;
         if (chunk === undefined) return parser.forgetLargeCommand();
         this.backlogBytes -= chunk.length + CHUNK_OVERHEAD_BYTES;
         parser.push(chunk);
-        this.setParsedChunk(chunk);
+        BUFFERS.give(chunk);
       } else if (parsed === Parsed.error) this.end(errorFrame(parser.error));
       else if (parsed === Parsed.oversized) this.rejectOversized();
       else if (this.add()) this.deps.counters.commands.inc();
       else return parser.requeue();
     }
-  }
-
-  private setParsedChunk(chunk: Uint8Array): void {
-    if (this.parsedChunk !== EMPTY_BYTES) BUFFERS.give(this.parsedChunk);
-    this.parsedChunk = BUFFERS.hasSize(chunk.length) ? chunk : EMPTY_BYTES;
   }
 
   private takeChunk(): Uint8Array | undefined {

@@ -139,6 +139,9 @@ it.each([
   ['GET', 10_000],
   ['GET', 200_000],
   ['GET', 2_000_000],
+  ['SET', 10_000],
+  ['SET', 200_000],
+  ['SET', 2_000_000],
 ])('allocates at most 0.05 bytes for each byte of a %s of %i bytes', async (name, size) => {
   const [command, answer] = name === 'GET' ? [GET, reply(size)] : [set(size), OK];
   const count = Math.min(200, 2e7 / size);
