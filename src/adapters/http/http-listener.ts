@@ -93,7 +93,11 @@ function listen(
   const unsent = new UnsentResponses(() => options.unsentBytesMax, clientMemory);
   const clients = new WeakMap<
     Socket,
-    { readonly client: string; readonly caller: Caller & { readonly output: HttpOutput }; readonly holder: HttpHolder }
+    {
+      readonly client: string;
+      readonly caller: Caller & { readonly output: HttpOutput };
+      readonly holder: HttpHolder;
+    }
   >();
   const forHealthChecks = new WeakSet<Socket>();
   const server = createServer(LIMITS, (request, response) => {
@@ -130,7 +134,11 @@ function listen(
     const client = clientOf(socket);
     const onLogin = (user: string): void => connections.onLogin(client, user);
     const holder = new HttpHolder(socket);
-    clients.set(socket, { client, caller: { ...callerOf(socket), output: new HttpOutput(), onLogin }, holder });
+    clients.set(socket, {
+      client,
+      caller: { ...callerOf(socket), output: new HttpOutput(), onLogin },
+      holder,
+    });
     addClientHolder(socket, holder);
   });
   const listener = protect === null ? server : listenerBefore(server, protect, forHealthChecks);

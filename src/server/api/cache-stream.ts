@@ -2,7 +2,7 @@
  * Opens the Cache service's streams from inside the node. The handlers are called from `timers.soon`, so that a broken
  * invariant crashes the node instead of rejecting a promise.
  */
-import { EMPTY_BYTES } from '../../foundation/base/index.js';
+import { BUFFERS, EMPTY_BYTES, type BufferPool } from '../../foundation/base/index.js';
 import type {
   CacheFailure,
   CacheHandler,
@@ -19,6 +19,8 @@ export interface StreamCaller {
 }
 
 export interface StreamListener {
+  /** See `MessageStream.pool`. */
+  readonly pool?: BufferPool;
   /** Returns false to pause messages until `resume` is called. Only the result of a pop has `onWritten`. */
   onMessage(bytes: Uint8Array, onWritten?: WriteListener): boolean;
   /** Called when the node ends the stream. */
@@ -27,7 +29,7 @@ export interface StreamListener {
 
 export type StreamMethod = 'pipeline' | 'watch' | 'watchShardMap';
 
-/** An in-process client of one of the Cache service's streams. `message` is its first request. */
+/** An in-process client of one of the Cache service's streams. `message` is its first request, which it gives back to the pool. */
 export class CacheStream {
   private handler: MessageStreamHandler | null = null;
   private isClosed = false;
@@ -47,6 +49,7 @@ export class CacheStream {
     this.timers.soon(() => {
       const stream: MessageStream = {
         span,
+        ...(listener.pool && { pool: listener.pool }),
         correlationId: session.correlationId,
         write: (bytes, onWritten) => {
           if (this.isClosed) onWritten?.(false);
@@ -65,7 +68,9 @@ export class CacheStream {
       if (method === 'watchShardMap') this.handler = session.cache[method](message ?? EMPTY_BYTES, stream);
       else {
         this.handler = session.cache[method](stream);
-        if (message !== null) this.handler.onMessage(message);
+        if (message === null) return;
+        this.handler.onMessage(message);
+        BUFFERS.give(message);
       }
     });
   }

@@ -5,6 +5,7 @@
  */
 import type { Action } from '../../access/index.js';
 import {
+  BUFFERS,
   copyBytes,
   EMPTY_BYTES,
   QuorateError,
@@ -163,6 +164,7 @@ export function runOperations(
   if (missing === 0) return Promise.resolve(results);
   return new Promise((resolve, reject) => {
     const stream = new CacheStream(caller, 'pipeline', writer.finish(), {
+      pool: BUFFERS,
       onMessage(bytes) {
         const reader = new PipelineResponseReader().reset(bytes);
         for (; reader.nextResult(); missing--) results[reader.id] = resultOf(reader);

@@ -1,7 +1,13 @@
 /** Routes for many keys: scans and batches. */
 import type * as z from 'zod';
 
-import { EMPTY_BYTES, QuorateError, type HeldBytes, SLOT_COUNT } from '../../../../foundation/base/index.js';
+import {
+  BUFFERS,
+  EMPTY_BYTES,
+  QuorateError,
+  type HeldBytes,
+  SLOT_COUNT,
+} from '../../../../foundation/base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
@@ -48,16 +54,18 @@ const keyFields = () => ({
   keyBase64: base64('Used instead of `key` for a key that is not UTF-8.'),
 });
 
+/** Only `runOne` uses it, and never across an `await`. */
+const singleWriter = new PipelineRequestWriter(BUFFERS);
+
 /** Runs the single operation that `write` adds to the writer. Rejects if the operation fails. */
 export async function runOne(
   caller: Caller,
   write: (writer: PipelineRequestWriter) => void,
   held?: HeldBytes,
 ): Promise<OperationResult> {
-  const writer = new PipelineRequestWriter();
-  writer.begin({});
-  write(writer);
-  const result = (await runOperations(caller, writer, held))[0] as OperationResult;
+  singleWriter.begin({});
+  write(singleWriter);
+  const result = (await runOperations(caller, singleWriter, held))[0] as OperationResult;
   if (result.error !== null) throw result.error;
   return result;
 }
