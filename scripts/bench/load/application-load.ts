@@ -2,6 +2,8 @@
  * Runs workloads, one after another, in their own process. All callers share one client, and each has one operation in
  * flight. A missing key or a value of the wrong length aborts the run, because such reads would inflate the result.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
+
 import { sizedDataSet, uniformDataSet } from './data-sets.js';
 import { Meter, readConfig, type LoadResult, type Timing } from './meter.js';
 import { connectEtcd, connectHttp, connectIoredis, connectMemcached, connectSdk } from './shared-clients.js';
@@ -62,8 +64,8 @@ async function fill(): Promise<void> {
 
 async function measure(workload: Workload, warmSeconds: number): Promise<ApplicationResult> {
   const source = new OperationSource(workload, data.keys);
-  const timing = { ...config, warmSeconds };
-  const [all, reads, writes] = [new Meter(timing), new Meter(timing), new Meter(timing)];
+  const meters = [new Meter(config), new Meter(config), new Meter(config)] as const;
+  const [all, reads, writes] = meters;
   const keepBusy = async (): Promise<void> => {
     while (all.isRunning) {
       const { kind, key } = source.next();
@@ -83,14 +85,19 @@ async function measure(workload: Workload, warmSeconds: number): Promise<Applica
       if (problem !== null) throw new Error(problem);
       all.onReply(latencyMs, error, isRead);
       (isRead ? reads : writes).onReply(latencyMs, error, isRead);
-      if (error !== null) await new Promise((resolve) => setTimeout(resolve, 1));
+      if (error !== null) await sleep(1);
     }
   };
-  await Promise.all([
-    all.run(),
-    reads.run(),
-    writes.run(),
-    ...Array.from({ length: config.callers }, keepBusy),
-  ]);
+  const callers = Promise.all(Array.from({ length: config.callers }, keepBusy));
+  const time = async (): Promise<void> => {
+    await sleep(warmSeconds * 1000);
+    for (const meter of meters) meter.open();
+    await sleep(config.seconds * 1000);
+    all.isRunning = false;
+    // A slow operation can outlast a short window, which then stays open until the operations in flight have ended.
+    if (all.isEmpty) await callers;
+    for (const meter of meters) meter.close();
+  };
+  await Promise.all([callers, time()]);
   return { all: all.finish(), reads: reads.finish(), writes: writes.finish() };
 }

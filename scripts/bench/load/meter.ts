@@ -75,6 +75,11 @@ export class Meter {
     if (this.inWindow || (this.countsLateReplies && !this.isRunning)) this.latencies.add(latencyMs);
   }
 
+  /** Whether no operation has succeeded in the window so far. */
+  get isEmpty(): boolean {
+    return this.latencies.count === 0;
+  }
+
   open(): void {
     this.inWindow = true;
     this.serverCpu = cpuSecondsOf(this.timing.pids);
