@@ -6,6 +6,7 @@ import type { History, RecordedOperation } from './history/history-record.js';
 import type { BugName } from './bugs/planted-bugs.js';
 import type { CoordinationFindings } from './clients/coordination.js';
 import type { WatchFindings } from './clients/key-watcher.js';
+import type { ComparedRead } from './clients/large-values.js';
 import type { LastReads } from './clients/last-reads.js';
 import type { NearFindings } from './clients/near-clients.js';
 import type { WorkloadName } from './clients/workloads.js';
@@ -53,6 +54,8 @@ export interface ChaosOptions {
   readonly hasTier?: true;
   /** The cluster uses TLS, authentication and encryption at rest. */
   readonly isSecure?: true;
+  /** The `large` workload has more clients, and values of every size (clients/large-clients.ts). */
+  readonly comparesValues?: true;
   /** For the default, see `readsOf` in cluster/servers.ts. */
   readonly reads?: ReadsMode;
   /** The planted bug in the nodes' build, if any. */
@@ -90,6 +93,8 @@ export interface Evidence {
   readonly coordination?: CoordinationFindings | null;
   readonly libraries?: readonly LibraryFindings[] | null;
   readonly balance?: BalanceFindings | null;
+  /** The reads that were compared byte for byte, in a run with `--values`. */
+  readonly comparedReads?: readonly ComparedRead[] | null;
   /** The nodes' metrics after the final reads. Only collected if the run uses a cold tier. */
   readonly metrics?: readonly string[] | null;
   /** For each node, in position order. Not collected from an existing cluster. */

@@ -1,8 +1,9 @@
 /**
  * `npm run chaos -- long --run NAME` performs one long run with every kind of fault. The run `tier` uses a cold tier,
- * `secure` uses TLS, users and encryption at rest, `evict` fills the nodes' memory, and `feed` also reads the change feeds,
- * which requires an edited build. `feed` always uses read leases, and `evict` never does. The command passes only if the run
- * passes and every kind of fault occurred often enough to be meaningful.
+ * `secure` uses TLS, users and encryption at rest, `evict` fills the nodes' memory, `values` compares every byte of
+ * large values, and `feed` also reads the change feeds, which requires an edited build. `feed` always uses read leases,
+ * and `evict` never does. The command passes only if the run passes and every kind of fault occurred often enough to be
+ * meaningful.
  */
 import { parseArgs } from 'node:util';
 
@@ -23,6 +24,7 @@ const RUNS = new Map([
   ['secure', ['--secure']],
   ['evict', ['--evict', '--workload', EVICT_WORKLOADS.join(','), '--reads', 'quorum']],
   ['feed', ['--workload', [...DEFAULT_WORKLOADS, 'feed'].join(','), '--reads', 'lease']],
+  ['values', ['--values', '--workload', 'register,counter,large,proxy']],
 ]);
 const MINUTES = 20;
 /** In a run of the usual length. Together, the runs inject each kind of fault more than 20 times. */

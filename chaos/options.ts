@@ -22,6 +22,8 @@ export const HELP = `npm run chaos -- [options]
   --evict          limit memory so that nodes evict keys (uses a patched build that records evictions)
   --tier           keep only a few keys in memory and the rest in the cold tier; can't be used with --evict
   --secure         use TLS, require clients to log in, and turn on encryption at rest and rotate its keys
+  --values         add clients to the workload large that use values of 100 bytes to 8 MiB through every
+                   interface, and compare every byte; needs the workload proxy too
   --break BUG      plant this bug in the nodes, to verify that the run detects it: ${BUGS.join(',')}
                    (--faults, --workload, --reads and --evict then default to values that expose the bug)
   --report DIR     directory for the summary, timeline, history and logs (default data/chaos)
@@ -67,6 +69,8 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
     throw new UsageError('--break cannot be used with the workload "feed", which needs its own build');
   if (values.secure && workloads.includes('cluster-client'))
     throw new UsageError('--secure cannot be used with the workload "cluster-client"');
+  if (values.values && !(workloads.includes('large') && workloads.includes('proxy')))
+    throw new UsageError('--values needs the workloads "large" and "proxy"');
   const faults =
     values.faults === NONE ? [] : listOf<FaultName>(values.faults, FAULTS, 'faults', usual.faults);
   if (faults.includes('loss') && whyNoLoss !== null) throw new UsageError(`--faults loss: ${whyNoLoss}`);
@@ -82,6 +86,7 @@ export function readCommandLine(args: readonly string[], drawSeed: () => number)
       bug,
       ...(values.reads === undefined ? {} : { reads: nameOf(values.reads, READS_MODES, 'reads') }),
       ...(values.tier ? { hasTier: true } : {}),
+      ...(values.values ? { comparesValues: true } : {}),
       ...(values.secure ? { isSecure: true } : {}),
     },
     directory: path.resolve(values.report),
@@ -103,6 +108,7 @@ function parse(args: readonly string[]) {
         evict: { type: 'boolean', default: false },
         tier: { type: 'boolean', default: false },
         secure: { type: 'boolean', default: false },
+        values: { type: 'boolean', default: false },
         break: { type: 'string' },
         report: { type: 'string', default: 'data/chaos' },
         help: { type: 'boolean', default: false },
@@ -122,6 +128,7 @@ export function repeatLine(options: CommandLine['options'], command = 'npm run c
     (evicts ? ' --evict' : '') +
     (options.hasTier === true ? ' --tier' : '') +
     (options.isSecure === true ? ' --secure' : '') +
+    (options.comparesValues === true ? ' --values' : '') +
     (bug === null ? '' : ` --break ${bug}`)
   );
 }

@@ -28,6 +28,7 @@ import {
   FREE_MS,
   RATE_LIMIT_RULE,
 } from './clients/coordination.js';
+import { LargeClients } from './clients/large-clients.js';
 import { runFinalReads } from './clients/last-reads.js';
 import { ImpatientReader } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
@@ -37,11 +38,13 @@ import { pulse, warmUp } from './clients/pulse.js';
 import { QUEUE_RULES, QueueClients } from './clients/queues.js';
 import {
   LARGE_MIX,
+  lighter,
   RespWorker,
   sdkMix,
   SdkWorker,
   defaultMix,
   type ClientContext,
+  type RequestMix,
   type Worker,
 } from './clients/workers.js';
 import { clientWorkloads } from './clients/workloads.js';
@@ -205,6 +208,15 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     : null;
   const proxyClients =
     proxy && new ProxyClients(context, prng.stream('proxy'), () => access.connectProxy(proxy.address));
+  const largeClients =
+    proxy && options.comparesValues === true
+      ? new LargeClients(context, prng.stream('large'), {
+          connectNode: access.connectResp,
+          connectProxy: () => access.connectProxy(proxy.address),
+          httpAddresses: () => cluster.httpAddresses,
+          httpHeaders: access.httpHeaders,
+        })
+      : null;
   const coordinationClients = options.workloads.some((name) => COORDINATION_WORKLOADS.includes(name))
     ? new CoordinationClients(context, prng.stream('coordination'), options.workloads, () =>
         tryToConnect({ endpoints: cluster.grpcAddresses, ...access.sdkOptions }),
@@ -217,6 +229,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     ...[queueClients, bank, appendClients, proxyClients, coordinationClients, ...clusterClients].flatMap(
       (own) => (own === null ? [] : [own.run()]),
     ),
+    ...(largeClients?.run() ?? []),
     near.run(),
     watcher.run(),
     ...workersOf(context, prng, options, callOrder).map((worker) => worker.run()),
@@ -317,6 +330,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
       coordination,
       libraries: libraries.length > 0 ? reached : null,
       balance,
+      comparedReads: largeClients?.reads ?? null,
       metrics,
       followerReads: followerReads.counts,
       feeds: found,
@@ -365,8 +379,9 @@ export function workersOf(
   order = new CallOrder(),
 ): readonly Worker[] {
   const workloads = clientWorkloads(options.workloads);
-  const mix = defaultMix(workloads);
-  const mixForSdk = sdkMix(workloads);
+  const paced = (usual: RequestMix): RequestMix => (options.comparesValues === true ? lighter(usual) : usual);
+  const mix = paced(defaultMix(workloads));
+  const mixForSdk = paced(sdkMix(workloads));
   const resp = Array.from(
     { length: RESP_WORKERS },
     (_, i) => new RespWorker(context, prng.stream(`resp ${i}`), mix),

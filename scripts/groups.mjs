@@ -83,7 +83,7 @@ export const GROUPS = {
       hasHelp: true,
     },
     long: {
-      about: 'do a long run with every kind of fault: --run tier, secure, evict or feed',
+      about: 'do a long run with every kind of fault: --run tier, secure, evict, feed or values',
       steps: [BUILD, importTsx('chaos/nightly.ts')],
     },
     bugs: {

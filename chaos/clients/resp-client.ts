@@ -18,15 +18,19 @@ interface Waiter {
 }
 
 export class RespClient {
-  private buffered: Buffer = Buffer.alloc(0);
+  /** The bytes that aren't parsed yet. They are joined only when enough have arrived to get further. */
+  private pieces: Buffer[] = [];
+  private missingBytes = 0;
   private readonly waiting: Waiter[] = [];
   private lost: Error | null = null;
 
-  private constructor(private readonly socket: net.Socket) {
+  /** Tests use `socket` to read slowly, or to send an unfinished command. */
+  private constructor(readonly socket: net.Socket) {
     socket.setNoDelay(true);
     socket.on('data', (bytes: Buffer) => {
-      this.buffered = this.buffered.length === 0 ? bytes : Buffer.concat([this.buffered, bytes]);
-      this.drain();
+      this.pieces.push(bytes);
+      this.missingBytes -= bytes.length;
+      if (this.missingBytes <= 0) this.drain();
     });
     socket.on('error', (error) => this.lose(error));
     socket.on('close', () => this.lose(new Error('the connection was closed')));
@@ -76,15 +80,25 @@ export class RespClient {
     this.socket.destroy();
   }
 
+  /** After the connection is lost, returns once the start of the string that was arriving, if there is one. */
+  takeUnfinishedString(): { readonly text: string; readonly announcedBytes: number } | null {
+    const text = Buffer.concat(this.pieces.splice(0)).toString();
+    const header = /^\$(\d+)\r\n/.exec(text);
+    if (header === null) return null;
+    const announcedBytes = Number(header[1]);
+    return { text: text.slice(header[0].length, header[0].length + announcedBytes), announcedBytes };
+  }
+
   private drain(): void {
+    const bytes = this.pieces.length === 1 ? (this.pieces[0] as Buffer) : Buffer.concat(this.pieces);
     let at = 0;
-    for (;;) {
-      const parsed = parseReply(this.buffered, at);
-      if (!parsed) break;
+    let parsed = parseReply(bytes, at);
+    for (; parsed.reply !== undefined; parsed = parseReply(bytes, at)) {
       at = parsed.end;
       this.waiting.shift()?.resolve(parsed.reply);
     }
-    this.buffered = this.buffered.subarray(at);
+    this.pieces = at === bytes.length ? [] : [bytes.subarray(at)];
+    this.missingBytes = parsed.end - bytes.length;
   }
 
   private lose(error: Error): void {
@@ -94,10 +108,16 @@ export class RespClient {
   }
 }
 
-/** Parses one reply at `start`. Returns null if the reply is incomplete. */
-function parseReply(bytes: Buffer, start: number): { reply: Reply; end: number } | null {
+/** If the reply is incomplete, there is no `reply`, and it ends at `end` at the earliest. */
+interface Parsed {
+  readonly reply?: Reply;
+  readonly end: number;
+}
+
+/** Parses one reply at `start`. */
+function parseReply(bytes: Buffer, start: number): Parsed {
   const lineEnd = bytes.indexOf('\r\n', start);
-  if (lineEnd < 0) return null;
+  if (lineEnd < 0) return { end: bytes.length + 1 };
   const text = bytes.toString('utf8', start + 1, lineEnd);
   const end = lineEnd + 2;
   switch (String.fromCharCode(bytes[start] ?? 0)) {
@@ -116,19 +136,19 @@ function parseReply(bytes: Buffer, start: number): { reply: Reply; end: number }
   }
 }
 
-function parseBulk(bytes: Buffer, start: number, length: number): { reply: Reply; end: number } | null {
+function parseBulk(bytes: Buffer, start: number, length: number): Parsed {
   if (length < 0) return { reply: null, end: start };
   const end = start + length + 2;
-  return bytes.length < end ? null : { reply: bytes.toString('utf8', start, start + length), end };
+  return bytes.length < end ? { end } : { reply: bytes.toString('utf8', start, start + length), end };
 }
 
-function parseArray(bytes: Buffer, start: number, length: number): { reply: Reply; end: number } | null {
+function parseArray(bytes: Buffer, start: number, length: number): Parsed {
   if (length < 0) return { reply: null, end: start };
   const items: Reply[] = [];
   let at = start;
   for (let i = 0; i < length; i++) {
     const item = parseReply(bytes, at);
-    if (!item) return null;
+    if (item.reply === undefined) return item;
     items.push(item.reply);
     at = item.end;
   }

@@ -62,25 +62,29 @@ export async function record(
   asked: ClientRequest,
   ask: (asked: ClientRequest, operation: OpenOperation) => Promise<WorkloadResult>,
 ): Promise<WorkloadResult> {
-  const operation: OpenOperation = {
+  const operation = operationOf(client, asked, nowNs());
+  history.begin(operation);
+  const result = await ask(asked, operation);
+  history.end(operation, result.status, result.output, nowNs(), result.version);
+  return result;
+}
+
+export function operationOf(client: number, asked: ClientRequest, callNs: number): OpenOperation {
+  return {
     client,
     op: asked.op,
     key: asked.key,
     value: asked.value ?? null,
     expected: null,
     ttlMs: asked.ttlMs ?? 0,
-    callNs: nowNs(),
-    // Only real time orders the requests, unless `ask` notes a stronger promise in the operation.
+    callNs,
+    // Only real time orders the requests, unless the caller notes a stronger promise in the operation.
     connection: client,
     position: 0,
     order: 'none',
     expectedVersion: asked.expectedVersion,
     staleMs: asked.maxStalenessMs,
   };
-  history.begin(operation);
-  const result = await ask(asked, operation);
-  history.end(operation, result.status, result.output, nowNs(), result.version);
-  return result;
 }
 
 /** The requests that one client sends. */
@@ -100,6 +104,11 @@ export function defaultMix(workloads: readonly ClientWorkload[]): RequestMix {
 /** The request mix for SDK clients. The `transaction` workload only runs over the Redis protocol. */
 export function sdkMix(workloads: readonly ClientWorkload[]): RequestMix {
   return { ...defaultMix(workloads.filter((name) => name !== 'transaction')), burstMax: SDK_BURST_MAX };
+}
+
+/** With `--values`, the clients of small values pause for longer, which leaves the CPU to the large ones. */
+export function lighter(mix: RequestMix): RequestMix {
+  return { ...mix, pauseMsMax: 3 * mix.pauseMsMax };
 }
 
 /** These requests are infrequent, because one large value costs as much as hundreds of small values. */

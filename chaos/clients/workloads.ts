@@ -11,7 +11,7 @@
  * | set | one per member, incremented once, read at the end | lost, duplicated or phantom members |
  * | ttl | a few, set with a TTL if absent | values that expire early or reappear |
  * | steady | several, written once and read constantly | lagging replicas that report keys as missing |
- * | large | three, rarely used, with values up to the maximum size | truncated or mixed values, overload |
+ * | large | three, rarely used, and more with `--values` (large-clients.ts) | truncated or mixed values, overload |
  * | bank | accounts and tokens in many shards (bank.ts) | partially visible or partially applied transactions |
  * | append | lists and strings in many shards (appends.ts) | transactions that have no serial order |
  * | queue | lists of jobs (queues.ts) | lost, duplicated or reordered jobs |

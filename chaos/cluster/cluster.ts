@@ -151,6 +151,10 @@ export class ChaosCluster {
     return this.nodes.map((node, i) => (this.replaced.get(i + 1) ?? node)[routing]);
   }
 
+  get httpAddresses(): string[] {
+    return this.nodes.map((node, i) => `127.0.0.1:${(this.replaced.get(i + 1) ?? node).ports.http}`);
+  }
+
   get grpcAddresses(): string[] {
     return this.nodes.map(({ ports }) => `${PROXY_HOST}:${ports.grpc}`);
   }

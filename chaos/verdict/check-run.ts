@@ -33,6 +33,7 @@ import { checkHandles, checkMemory } from './check-resources.js';
 import { checkSets } from './check-sets.js';
 import { checkTier } from './check-tier.js';
 import { checkUnawaited } from './check-unawaited.js';
+import { checkValues } from './check-values.js';
 import { checkWatch } from './check-watch.js';
 import { asSpeedCheck, speedCheck } from './verdict.js';
 
@@ -52,6 +53,7 @@ export function checkRun(run: Evidence): Check[] {
   if (run.appends !== null) checks.push(checkAppends(run.appends));
   if (run.queues !== null) checks.push(checkQueues(run.queues, run.faults));
   if (run.proxyCalls !== null) checks.push(checkCalls(run.proxyCalls, run.faults));
+  if (run.comparedReads) checks.push(checkValues(run.comparedReads, durationMs));
   checks.push(...checkExtraWorkloads(run));
   if (feeds !== null) checks.push(checkFeeds(feeds));
   if (run.backups !== null) {

@@ -149,6 +149,7 @@ const TURNS: readonly Parts[] = [
       'npm run e2e -- memory --seed $seed --memory-mib 256 --times 10 --eviction lfu --storage memory',
     ],
   },
+  { 'chaos-values': ['npm run chaos -- long --seed $((seed + 4)) --run values'] },
 ];
 
 /** After a fix, this shows in the run's table that the new commit passes CI. CI has its own, fixed seed. */

@@ -60,6 +60,10 @@ test.each([
   expect(readsOf(read(line)?.options as CommandLine['options'])).toBe(mode);
 });
 
+test('the command line that repeats a run keeps --values', () => {
+  expect(repeatLine(read('--values')?.options as CommandLine['options'])).toMatch(/ --values$/);
+});
+
 test('a run without faults can be requested', () => {
   const options = read('--faults none')?.options;
   expect(options?.faults).toEqual([]);
@@ -70,6 +74,7 @@ test.each([
   ['--workload sets', 'unknown value "sets"; valid values are register, counter'],
   ['--faults kil', 'unknown value "kil"; valid values are kill'],
   ['--secure --workload cluster-client', '--secure cannot be used'],
+  ['--values --workload large', '--values needs the workloads'],
   ['--nodes 2', '--nodes: expected a number from 3 to 9, not "2"'],
   ['--nodes 3.5', 'a whole number'],
   ['--minutes soon', '--minutes'],
