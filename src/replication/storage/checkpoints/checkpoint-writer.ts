@@ -126,7 +126,7 @@ const WAIT_MS = 50;
 /** A large frame is passed to the file in pieces of this size. */
 const PIECE_BYTES = 2 * 1024 * 1024;
 /** Only the bytes after these are compressed in the background, so that a small shard starts no thread. */
-const BACKGROUND_FROM_BYTES = 64 * 1024 * 1024;
+const BACKGROUND_FROM_BYTES = 16 * 1024 * 1024;
 
 /**
  * Writes the file's contents, compressing frames while earlier frames are being written. A slice has at least one

@@ -181,7 +181,7 @@ describe('LZ4', () => {
       const sizes = [70_000, 100, 260_000, 1_600_000, ...Array<number>(40).fill(50_000)];
       const samples = sizes.map((bytes) => sample(prng, bytes));
       // The thread takes over among the second samples.
-      const filler = Array<Uint8Array>(usesThread ? 240 : 0).fill(new Uint8Array(256 * 1024));
+      const filler = Array<Uint8Array>(usesThread ? 47 : 0).fill(new Uint8Array(256 * 1024));
       const chunks = [...samples, ...filler, ...samples.slice(4), ...samples];
       const reused = new Uint8Array(Math.max(...sizes));
       let at = 0;
