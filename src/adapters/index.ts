@@ -20,7 +20,6 @@ export {
   DroppedArenas,
   keepYoungGenerationSmall,
   scavengeOnMainThread,
-  limitDeadBuffers,
   releaseNearBound,
 } from './process/garbage-collection.js';
 export { createProcessMemory, limitMemory } from './process/process-memory.js';

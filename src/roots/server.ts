@@ -16,7 +16,6 @@ import {
   encryptionOf,
   endOnUncaught,
   fatalReasonOf,
-  limitDeadBuffers,
   releaseNearBound,
   limitMemory,
   loadNodeCertificates,
@@ -161,7 +160,6 @@ function runNode(
   BUFFERS.keptBytesMax = plan.poolBytesMax;
   if (plan.keepsYoungGenerationSmall) keepYoungGenerationSmall();
   if (plan.collectsOldGenerationRarely) collectOldGenerationRarely();
-  if (plan.deadBufferBytesMax < Infinity) limitDeadBuffers(plan.deadBufferBytesMax);
   if (plan.keepsYoungGenerationSmall && settings.memory.max !== 'auto')
     releaseNearBound(residentBytesBound(settings.storage, settings.memory.max, 1, false));
   scavengeOnMainThread();

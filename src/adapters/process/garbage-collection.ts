@@ -38,60 +38,13 @@ export function scavengeOnMainThread(): void {
   v8.setFlagsFromString('--no-parallel-scavenge');
 }
 
-const BUFFER_CHECK_MS = 50;
 /** Allocating a buffer of this size always makes V8 start marking, which is the first phase of a full collection. */
 const PRESSURE_BYTES = 64 * 1024 * 1024;
-/** The minimum time between two markings that `BufferGrowth` asks for. Each one costs a few milliseconds. */
-const PAUSE_MS = 500;
 
 /**
- * Decides when V8 should start marking. It compares the total size of all buffers with the lowest total since the last
- * marking.
+ * Makes V8 start marking, which unlike an explicit collection is incremental. The buffer is never written, so it uses no
+ * memory. This doesn't use `new ArrayBuffer`, which the bundler would remove as dead code.
  */
-export class BufferGrowth {
-  private leastBytes = Infinity;
-  private triggeredAtBytes = 0;
-  private triggeredAtMs = -PAUSE_MS;
-
-  constructor(private readonly growthBytesMax: number) {}
-
-  /** `bytes` is the current size of all buffers. */
-  isDue(bytes: number, nowMs: number): boolean {
-    // Wait until the buffer from `triggerMarking` has been collected, because until then it is included in `bytes`.
-    const isCollected = this.triggeredAtBytes === 0 || bytes < this.triggeredAtBytes + PRESSURE_BYTES / 2;
-    if (!isCollected) return false;
-    if (this.triggeredAtBytes !== 0) {
-      this.triggeredAtBytes = 0;
-      this.leastBytes = bytes;
-    }
-    this.leastBytes = Math.min(this.leastBytes, bytes);
-    if (bytes - this.leastBytes <= this.growthBytesMax || nowMs - this.triggeredAtMs < PAUSE_MS) return false;
-    this.triggeredAtBytes = bytes;
-    this.triggeredAtMs = nowMs;
-    return true;
-  }
-}
-
-/**
- * Limits the memory held by dead buffers. V8 frees buffers in the old generation only after the total size of all
- * buffers has grown by 64 MiB since the last marking. On a node with little memory, 64 MiB is a fifth of the memory
- * limit. Memory that is freed late also fragments the C library's heap.
- *
- * V8 has no setting for that threshold, but it counts a buffer's size when the buffer is created. So whenever buffers
- * have grown by `growthBytesMax`, this function creates a 64 MiB buffer and drops it. The buffer is never written, so
- * it uses no memory. Unlike an explicit garbage collection, the marking that it triggers is incremental.
- *
- * This applies for the rest of the process's life. `growthBytesMax` is how much buffers may grow between markings.
- */
-export function limitDeadBuffers(growthBytesMax: number): void {
-  const growth = new BufferGrowth(growthBytesMax);
-  sampleWhileBusy(BUFFER_CHECK_MS, () => {
-    const { external_memory: bytes } = v8.getHeapStatistics();
-    if (growth.isDue(bytes, performance.now())) triggerMarking();
-  });
-}
-
-/** Makes V8 start marking. This doesn't use `new ArrayBuffer`, which the bundler would remove as dead code. */
 export function triggerMarking(): void {
   Buffer.allocUnsafeSlow(PRESSURE_BYTES);
 }

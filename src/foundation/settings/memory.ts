@@ -49,8 +49,7 @@ const INPUT_BYTES_MAX = 256 * MIB;
 
 /**
  * At or above this `memory.max`, garbage fits into the 15% that the process may use beyond the setting. The node then
- * limits neither the size of V8's young generation nor the memory in dead buffers (unused buffers that V8 hasn't freed
- * yet), and compresses checkpoints in the background.
+ * doesn't limit the size of V8's young generation, and compresses checkpoints in the background.
  */
 const GARBAGE_FREE_FROM_BYTES = 4096 * MIB;
 
@@ -86,8 +85,6 @@ export interface MemoryPlan {
   readonly collectsOldGenerationRarely: boolean;
   /** Whether checkpoints are compressed in a worker thread, which relieves the event loop but takes memory. */
   readonly compressesInBackground: boolean;
-  /** How much buffer memory may grow before dead buffers are collected. Infinity leaves it to V8. */
-  readonly deadBufferBytesMax: number;
 }
 
 /**
@@ -107,7 +104,6 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
       keepsYoungGenerationSmall: false,
       collectsOldGenerationRarely: true,
       compressesInBackground: true,
-      deadBufferBytesMax: Infinity,
     };
   const divided = FIXED_BYTES + memoryMax * GROWING_RATIO;
   const isTight = memoryMax < GARBAGE_FREE_FROM_BYTES;
@@ -123,7 +119,6 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
     keepsYoungGenerationSmall: isTight,
     collectsOldGenerationRarely: memoryMax >= RARE_COLLECTIONS_FROM_BYTES,
     compressesInBackground: !isTight,
-    deadBufferBytesMax: isTight ? Math.floor(divided / 8) : Infinity,
   };
 }
 

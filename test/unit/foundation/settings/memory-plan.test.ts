@@ -26,7 +26,7 @@ test('more memory never gives less of anything', () => {
     expect(more.feedsBytes).toBeGreaterThan(less.feedsBytes);
     expect(more.inflightBytesMax).toBeGreaterThanOrEqual(less.inflightBytesMax);
     expect(more.inputBytesMax).toBeGreaterThanOrEqual(less.inputBytesMax);
-    expect(more.deadBufferBytesMax).toBeGreaterThanOrEqual(less.deadBufferBytesMax);
+    expect(more.poolBytesMax).toBeGreaterThanOrEqual(less.poolBytesMax);
   }
 });
 
@@ -34,7 +34,7 @@ it.each([0, 'auto'] as const)('without a limit (%s) each part is as large as it 
   const plan = memoryPlan(memoryMax);
   expect(plan.journalBytes).toBe(16 * MIB);
   expect([tailBytesMax(plan, 17), tailBytesMax(plan, 10_000)]).toEqual([4 * MIB, 4 * MIB]);
-  expect([plan.inflightBytesMax, plan.deadBufferBytesMax]).toEqual([Infinity, Infinity]);
+  expect([plan.inflightBytesMax, plan.poolBytesMax]).toEqual([Infinity, 64 * 1024 * 1024]);
   expect(plan.inputBytesMax).toBe(256 * MIB);
 });
 
