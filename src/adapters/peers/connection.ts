@@ -6,7 +6,6 @@
 import type { Socket } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import {
-  allocateBytes,
   assert,
   BUFFERS,
   ByteWriter,
@@ -49,7 +48,6 @@ export interface ConnectionOwner {
 export interface ConnectionDeps {
   readonly crc32: Crc32;
   readonly clock: Clock;
-  readonly pool: SegmentPool;
   readonly frameBytesMax: number;
   readonly bytesIn: Counter;
   readonly bytesOut: Counter;
@@ -176,6 +174,7 @@ export class PeerConnection {
     if (this.closed) return;
     this.closed = true;
     this.outbox.close();
+    this.parser.stop();
     this.socket.destroy();
   }
 
@@ -218,18 +217,13 @@ function isTlsProblem({ code, errno }: NodeJS.ErrnoException): boolean {
   return code !== undefined && errno === undefined;
 }
 
-/**
- * The size of a segment, which is a send buffer that small frames share. It fits the small frames of one event loop
- * turn, or a checkpoint chunk (128 KiB) with its headers.
- */
-const SEGMENT_BYTES = 132 * 1024;
+/** The size of a segment, which is a pooled buffer that small frames share. It fits those of one event loop turn. */
+const SEGMENT_BYTES = 128 * 1024;
 /**
  * How many unsent bytes the socket may hold. It is the size of one piece of a large frame. A higher limit would make
  * small frames wait longer.
  */
 const WRITE_AHEAD_BYTES = PIECE_BYTES_MAX;
-/** Free segments to keep for later turns (2 MiB). */
-const FREE_SEGMENTS_MAX = 16;
 /**
  * The maximum number of large-frame pieces written per event loop turn. Without this limit, a socket that accepts
  * everything immediately would block the event loop until the whole queue is sent.
@@ -238,22 +232,9 @@ const PIECES_PER_TURN_MAX = 8;
 
 /** A send buffer, and the number of bytes in it. */
 interface Segment {
-  /** Empty for a piece of a large frame. */
+  /** It is held until the socket is done with it. For a piece of a large frame, it is a part of that frame. */
   readonly buffer: Uint8Array;
   length: number;
-}
-
-/** Free segments, shared by all connections of a network. */
-export class SegmentPool {
-  private readonly free: Uint8Array[] = [];
-
-  take(): Uint8Array {
-    return this.free.pop() ?? new Uint8Array(new ArrayBuffer(SEGMENT_BYTES));
-  }
-
-  give(buffer: Uint8Array): void {
-    if (buffer.length === SEGMENT_BYTES && this.free.length < FREE_SEGMENTS_MAX) this.free.push(buffer);
-  }
 }
 
 /**
@@ -346,7 +327,7 @@ export class Outbox {
       segment instanceof FrameCutter ||
       segment.length + size > segment.buffer.length
     ) {
-      segment = { buffer: size > SEGMENT_BYTES ? allocateBytes(size) : this.deps.pool.take(), length: 0 };
+      segment = { buffer: BUFFERS.take(Math.max(size, SEGMENT_BYTES)), length: 0 };
       this.express.push(segment);
     }
     segment.length = putPiece(segment.buffer, segment.length, kind, payload, this.deps.crc32);
@@ -389,11 +370,7 @@ export class Outbox {
     if (this.piecesThisTurn++ === 0) setImmediate(() => this.onNextTurn());
     for (const part of cutter.next()) {
       BUFFERS.hold(part);
-      // Node.js also calls back if the socket fails or is destroyed first.
-      this.write({ buffer: EMPTY_BYTES, length: part.length }, part, () => {
-        BUFFERS.give(part);
-        this.onWritten();
-      });
+      this.write({ buffer: part, length: part.length }, part);
     }
     if (!cutter.isDone) return;
     giveFrame(cutter);
@@ -409,20 +386,21 @@ export class Outbox {
     this.pump();
   }
 
-  private write(segment: Segment, bytes: Uint8Array, written = this.written): void {
+  private write(segment: Segment, bytes: Uint8Array): void {
     this.writing.push(segment);
     this.writingBytes += segment.length;
-    this.socket.write(bytes, written);
+    this.socket.write(bytes, this.written);
   }
 
   /** Discards everything when the connection closes. */
   close(): void {
     this.closed = true;
-    for (const next of this.express) if (next instanceof FrameCutter) giveFrame(next);
+    for (const next of this.express)
+      if (next instanceof FrameCutter) giveFrame(next);
+      else BUFFERS.give(next.buffer);
     for (const { cutter } of this.large) giveFrame(cutter);
     this.express = [];
     this.large = [];
-    this.writing = [];
     this.bytes = this.bodyBytes = this.forwardBytes = this.bodyFrames = 0;
   }
 
@@ -430,18 +408,19 @@ export class Outbox {
     return this.express.length > 0 || this.large.length > 0;
   }
 
+  /** Node.js also calls this if the socket fails or is destroyed first. */
   private onWritten(): void {
-    if (this.closed) return;
     const segment = this.writing.shift();
     assert(segment !== undefined, 'a write finished that was never started');
     this.writingBytes -= segment.length;
-    this.release(segment);
+    if (this.closed) BUFFERS.give(segment.buffer);
+    else this.release(segment);
   }
 
   private release(segment: Segment): void {
     this.bytes -= segment.length;
     this.deps.bytesOut.inc(segment.length);
-    this.deps.pool.give(segment.buffer);
+    BUFFERS.give(segment.buffer);
     this.pump();
     this.onProgress();
   }

@@ -53,7 +53,7 @@ import { NameResolver } from '../dns/name-resolver.js';
 import type { SocketAuthenticator } from '../node-auth/socket-authenticator.js';
 import { parseAddress } from '../tcp/address.js';
 import { PeerDialer, type PeerTls } from '../tls/peer-dialer.js';
-import { PeerConnection, SegmentPool, type ConnectionDeps, type Outbox } from './connection.js';
+import { PeerConnection, type ConnectionDeps, type Outbox } from './connection.js';
 import { NodePort } from './node-port.js';
 
 /** The interval of the periodic checks, which is a quarter of the keep-alive interval. */
@@ -144,7 +144,6 @@ class TcpPeers implements PeerNetwork, LinkDeps {
     this.connectionDeps = {
       crc32: options.crc32,
       clock: options.clock,
-      pool: new SegmentPool(),
       frameBytesMax: options.frameBytesMax ?? FRAME_BYTES_MAX,
       bytesIn: this.counts.bytesIn,
       bytesOut: this.counts.bytesOut,

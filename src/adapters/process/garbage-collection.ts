@@ -2,6 +2,7 @@
 import v8 from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { BUFFERS } from '../../foundation/base/index.js';
+import { RESULT_BUFFERS } from '../../shard/protocol/index.js';
 import { repeatInBackground, sampleWhileBusy } from '../system.js';
 import { keepThreadHeapsSmall, trimNativeHeap } from './native-heap.js';
 
@@ -59,6 +60,7 @@ export function collectGarbageNow(): void {
     collect = runInNewContext('gc') as Collect;
   }
   BUFFERS.clear();
+  RESULT_BUFFERS.clear();
   collect();
   // Another thread frees the dead buffers. The next collection waits for it.
   collect({ type: 'minor' });

@@ -8,8 +8,7 @@
  * (replication/group/log-clock.ts). An entry without commands only advances the group's time. The wall offset is left
  * out as far as its fields are zero, which they are unless clocks have been wrong.
  */
-import { BUFFERS } from './buffer-pool.js';
-import { ByteWriter, readU32, ShortBytesError, writeU32, type ByteReader, type Slab } from './bytes.js';
+import { ByteWriter, readU32, ShortBytesError, writeU32, type ByteReader } from './bytes.js';
 import type { ShardMs } from './ids.js';
 
 export const ENTRY_VERSION = 1;
@@ -42,11 +41,6 @@ export function finishEntry(w: ByteWriter, timestampMs: ShardMs, count: number):
   w.putU32(1, high);
   w.putU32(5, timestampMs - high * 4294967296);
   w.putU32(9, count);
-}
-
-/** Returns a copy of the entry `source[start, end)`, which the caller must give back to the pool. */
-export function copyOfEntry(source: Uint8Array, start: number, end: number, slab: Slab): Uint8Array {
-  return BUFFERS.hasSize(end - start) ? BUFFERS.copy(source, start, end) : slab.copy(source, start, end);
 }
 
 /** How a shard's time differs from the wall clock (docs/design/time.md#a-shards-time). */

@@ -2,6 +2,7 @@
 import { allocateBytes } from './allocations.js';
 import { BUFFERS } from './buffer-pool.js';
 import { ByteWriter, type Slab } from './bytes.js';
+import { holdCopy } from './held-bytes.js';
 
 const SHORT_BUFFER_BYTES = 8 * 1024;
 
@@ -18,7 +19,7 @@ export class ScratchWriter {
     const isShort = view.buffer === this.shortBuffer.buffer;
     if (!isShort) BUFFERS.hold(view);
     this.release();
-    return isShort ? slab.copy(view) : view;
+    return isShort ? holdCopy(view, 0, view.length, slab) : view;
   }
 
   /** Empties the writer. A view of its bytes stays valid only if it is held, or too large for the pool. */

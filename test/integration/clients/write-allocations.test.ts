@@ -1,5 +1,7 @@
 /** Counts the bytes of all new `ArrayBuffer`s while large values are overwritten, with their logs and checkpoints. */
 import { expect, onTestFinished, test } from 'vitest';
+import { BUFFERS } from '../../../src/foundation/base/index.js';
+import { memoryPlan } from '../../../src/foundation/settings/index.js';
 import { testCluster } from '../../../src/roots/testing.js';
 import { bytesAllocatedBy, connectTo } from '../../support/allocations.js';
 
@@ -16,6 +18,10 @@ const PIPELINES = Array.from({ length: KEYS / DEPTH }, (_, i) =>
 test.each([1, 3])(
   'SETs of 200 KB allocate at most 0.25 bytes for each byte, on each of %i nodes',
   async (nodes) => {
+    // The nodes share this process's pool, which only a server sizes.
+    const { keptBytesMax } = BUFFERS;
+    BUFFERS.keptBytesMax = nodes * memoryPlan(256 * 1024 * 1024).poolBytesMax;
+    onTestFinished(() => void (BUFFERS.keptBytesMax = keptBytesMax));
     const cluster = await testCluster({ nodes });
     onTestFinished(() => cluster.close());
     const ask = await connectTo((await cluster.leaderOf('key')).redisUrl);

@@ -3,6 +3,7 @@
  * buffers that are in use at that moment, because the nodes share one pool.
  */
 import { BUFFERS } from '../../../src/foundation/base/index.js';
+import { RESULT_BUFFERS } from '../../../src/shard/protocol/index.js';
 import { SafetyViolation } from './checkers.js';
 
 export class BufferLeaks {
@@ -11,7 +12,8 @@ export class BufferLeaks {
   /** Ends the checks of any earlier run. */
   constructor() {
     const { owned } = this;
-    BUFFERS.check({ onTaken: (buffer) => owned.add(buffer), onReleased: (buffer) => owned.delete(buffer) });
+    for (const pool of [BUFFERS, RESULT_BUFFERS])
+      pool.check({ onTaken: (buffer) => owned.add(buffer), onReleased: (buffer) => owned.delete(buffer) });
   }
 
   onCrash(): void {

@@ -12,8 +12,8 @@
  * `FrameParser` consumes bytes as they arrive. It throws `MalformedFrame` on garbage, an oversized length, an unknown
  * kind or a CRC mismatch, and the connection is then unusable.
  */
-import { readU32, Scratch } from '../../../foundation/base/index.js';
-import { COPIED_FRAME_BYTES_MAX, type Crc32 } from '../../../foundation/ports/index.js';
+import { BUFFERS, readU32 } from '../../../foundation/base/index.js';
+import type { Crc32 } from '../../../foundation/ports/index.js';
 import { HANDSHAKE_BYTES_MAX } from './handshake.js';
 import { MalformedFrame } from '../malformed.js';
 
@@ -117,12 +117,8 @@ export class FrameParser {
   /** Buffers an incomplete piece. It grows to at most the size of one piece. */
   private pending = new Uint8Array(0);
   private pendingBytes = 0;
-  /** The large frame that is being assembled, or null. */
+  /** The large frame that is being assembled, or null. The receiver may keep one that is too large for the pool. */
   private large: Uint8Array | null = null;
-  /**
-   * A reusable buffer for assembling frames. A frame that doesn't fit gets a new buffer, which the receiver may keep.
-   */
-  private readonly scratch = new Scratch(COPIED_FRAME_BYTES_MAX);
   private largeBytes = 0;
   private largeKind: PieceKind = PieceKind.whole;
   private stopped = false;
@@ -138,6 +134,13 @@ export class FrameParser {
   /** Called when the handshake completes. From then on, frames are accepted and handshake messages aren't. */
   onAccepted(): void {
     this.open = true;
+  }
+
+  /** Ignores all further bytes, because the connection is closed. */
+  stop(): void {
+    this.stopped = true;
+    if (this.large !== null) BUFFERS.give(this.large);
+    this.large = null;
   }
 
   /** Consumes the stream's next bytes without keeping a reference to them. Throws `MalformedFrame`. */
@@ -205,6 +208,7 @@ export class FrameParser {
     const payload = bytes.subarray(at + PIECE_HEADER_BYTES, end);
     if (this.crc32(payload, kind) >>> 0 !== readU32(bytes, at + 5)) throw new MalformedFrame('CRC mismatch');
     this.sink.onPiece();
+    if (this.stopped) return;
     switch (kind) {
       case PieceKind.keepAlive:
         return;
@@ -229,7 +233,7 @@ export class FrameParser {
     }
     if (total <= PIECE_BYTES_MAX)
       throw new MalformedFrame(`frame of ${total} bytes is too small to be sent in pieces`);
-    this.large = this.scratch.take(total);
+    this.large = BUFFERS.take(total).subarray(0, total);
     this.largeBytes = 0;
     this.addLarge(payload, TOTAL_BYTES);
   }
@@ -244,6 +248,7 @@ export class FrameParser {
     if (this.largeBytes < large.length) return;
     this.large = null;
     this.deliver(this.largeKind, large);
+    BUFFERS.give(large);
   }
 
   private deliver(kind: PieceKind, frame: Uint8Array): void {

@@ -20,8 +20,8 @@ import {
   assertNever,
   ByteReader,
   ByteWriter,
-  copyOfEntry,
   EMPTY_BYTES,
+  holdCopy,
   MemoryPressure,
   NO_ITEMS,
   type GroupId,
@@ -557,7 +557,7 @@ function readData(reader: ByteReader, length: number, slab: Slab | undefined): U
   if (length > COPIED_FRAME_BYTES_MAX) return reader.view(length);
   if (slab === undefined) return reader.bytes(length);
   reader.skip(length);
-  return copyOfEntry(reader.buffer, reader.position - length, reader.position, slab);
+  return holdCopy(reader.buffer, reader.position - length, reader.position, slab);
 }
 
 function entryKind(number: number): EntryKind {

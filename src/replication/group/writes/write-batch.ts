@@ -11,12 +11,12 @@ import {
   beginEntry,
   BUFFERS,
   ByteWriter,
-  copyOfEntry,
   ENTRY_HEADER_BYTES,
   entryStampMs,
   finishEntry,
   isLarge,
   readU32,
+  ScratchWriter,
   Slab,
   stampEntry,
   WALL_OFFSET_BYTES_MAX,
@@ -36,8 +36,6 @@ import { NO_QUEUE, type CommandSink } from '../commands.js';
  */
 export const ENTRY_BYTES_MAX = 256 * 1024;
 export const ENTRY_COMMANDS_MAX = 256;
-/** Entries that outgrow this continue in the pool's buffers, so that an idle shard keeps no large one. */
-const SHORT_ENTRY_BYTES = 8 * 1024;
 /** The unused bytes before a large command's entry, for `evict`, `setCeiling` and `limitLeases`. */
 const HEADROOM_BYTES = 16 * 1024;
 
@@ -66,9 +64,8 @@ export interface WriteBatch {
 }
 
 export class WriteBatchBuilder {
-  private readonly writer = new ByteWriter(0, BUFFERS);
-  /** The writer's buffer at the start of each batch. */
-  private readonly shortBuffer = new Uint8Array(SHORT_ENTRY_BYTES);
+  private readonly scratch = new ScratchWriter();
+  private readonly writer = this.scratch.writer;
   private readonly slab = new Slab();
   private sinks: CommandSink[] = [];
   private tokens: number[] = [];
@@ -78,7 +75,6 @@ export class WriteBatchBuilder {
   count = 0;
 
   constructor() {
-    this.writer.buffer = this.shortBuffer;
     beginEntry(this.writer);
   }
 
@@ -113,10 +109,9 @@ export class WriteBatchBuilder {
 
   /** Timestamps the collected commands and returns them as a batch, leaving the builder empty. */
   close(timestampMs: number): WriteBatch {
-    const { writer, shortBuffer } = this;
+    const { writer } = this;
     finishEntry(writer, timestampMs, this.count);
-    const data =
-      writer.buffer === shortBuffer ? copyOfEntry(shortBuffer, 0, writer.length, this.slab) : writer.view();
+    const data = this.scratch.takeOver(writer.view(), this.slab);
     const batch: WriteBatch = {
       data,
       count: this.count,
@@ -127,8 +122,6 @@ export class WriteBatchBuilder {
       reads: this.reads,
       reservation: null,
     };
-    writer.buffer = shortBuffer;
-    writer.reset();
     beginEntry(writer);
     this.sinks = [];
     this.tokens = [];

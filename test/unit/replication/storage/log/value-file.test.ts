@@ -138,7 +138,7 @@ it('a store that is opened again appends, and the bytes are those of the golden 
     records: world.disk.storeRecords('/store').map(({ key, value }) => [key.toHex(), value.toHex()]),
     values: world.disk.fileBytes('/store/values')?.toHex(),
   }).toEqual(JSON.parse(readFileSync('test/golden/value-file-v1.json', 'utf8')));
-  const scan = (gte: string, lt: string, bytesMax?: number): string[] =>
+  const scan = (gte: string, lt: string, bytesMax = Infinity): string[] =>
     world
       .wait<StoreRecord[]>((done) =>
         second.scan({ gte: Buffer.from(gte), lt: Buffer.from(lt), bytesMax }, done),
