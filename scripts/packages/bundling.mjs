@@ -6,10 +6,16 @@ import { fileURLToPath } from 'node:url';
 export const root = path.resolve(fileURLToPath(import.meta.url), '../../..');
 
 /**
- * Packages that aren't bundled into the program. The first two have native code, and the third is optional. grpc-js
+ * Packages that aren't bundled into the program. The first two have native code, a worker thread loads the third, and the fourth is optional. grpc-js
  * loads the last one only for channelz and load reports, which Quorate doesn't use.
  */
-export const EXTERNAL_PACKAGES = ['classic-level', 'koffi', '@aws-sdk/client-s3', '@grpc/proto-loader'];
+export const EXTERNAL_PACKAGES = [
+  'classic-level',
+  'koffi',
+  'lz4js',
+  '@aws-sdk/client-s3',
+  '@grpc/proto-loader',
+];
 
 /** CommonJS modules need `require`. */
 export const REQUIRE = `import { createRequire as makeRequire } from 'node:module';

@@ -2,8 +2,9 @@
  * Compresses LZ4 blocks in a worker thread, in memory that both threads share. The thread and that memory take about
  * 15 MiB, so they exist only while they are in use.
  */
+import { createRequire } from 'node:module';
 import { Worker } from 'node:worker_threads';
-import { compressBlock, MATCH_TABLE_SIZE } from './lz4-block.js';
+import { blockBytesMax, HASH_TABLE_SIZE } from './lz4-block.js';
 
 const IDLE_MS = 5000;
 const MEMORY_STEP_BYTES = 1024 * 1024;
@@ -12,11 +13,11 @@ const WORD_BYTES = 8;
 
 /** The thread gets its program as text, so that it needs no file of its own in each bundle. */
 const PROGRAM = `
-const { parentPort } = require('node:worker_threads');
-const compress = ${compressBlock.toString()};
-const table = new Int32Array(${MATCH_TABLE_SIZE});
+const { parentPort, workerData: library } = require('node:worker_threads');
+const { compressBlock } = require(library);
+const table = new Uint32Array(${HASH_TABLE_SIZE});
 parentPort.on('message', (tasks) => {
-  parentPort.postMessage(tasks.map(({ plain, block }) => compress(plain, block, table)));
+  parentPort.postMessage(tasks.map(({ plain, block }) => compressBlock(plain, block, 0, plain.length, table.fill(0))));
 });`;
 
 /** Gets what `compressBlock` wrote for each chunk, which is valid during the call, or null if the thread has failed. */
@@ -43,7 +44,9 @@ export class Lz4Thread {
   compress(chunks: readonly Uint8Array[], done: OnBlocks): void {
     const worker = this.worker ?? this.start();
     if (worker === null) return void setImmediate(done, null);
-    const memory = this.takeMemory(chunks.reduce((sum, { length }) => sum + 2 * (length + WORD_BYTES), 0));
+    const memory = this.takeMemory(
+      chunks.reduce((sum, { length }) => sum + length + blockBytesMax(length) + 2 * WORD_BYTES, 0),
+    );
     let at = 0;
     const place = (length: number, offset: number): Uint8Array => {
       const start = at + ((offset - at) & (WORD_BYTES - 1));
@@ -53,7 +56,7 @@ export class Lz4Thread {
     const tasks = chunks.map((chunk) => {
       const plain = place(chunk.length, chunk.byteOffset);
       plain.set(chunk);
-      return { plain, block: place(chunk.length, this.blockOffset) };
+      return { plain, block: place(blockBytesMax(chunk.length), this.blockOffset) };
     });
     this.jobs.push({ memory, blocks: tasks.map(({ block }) => block), done });
     clearTimeout(this.idleTimer);
@@ -72,7 +75,8 @@ export class Lz4Thread {
     if (this.hasFailed) return null;
     try {
       // Without options and environment, the thread doesn't load the modules that the application preloads.
-      this.worker = new Worker(PROGRAM, { eval: true, execArgv: [], env: {} });
+      const workerData = createRequire(import.meta.url).resolve('lz4js');
+      this.worker = new Worker(PROGRAM, { eval: true, workerData, execArgv: [], env: {} });
     } catch {
       this.fail();
       return null;

@@ -8,9 +8,9 @@
  * Results are returned in a buffer that the next call reuses, because allocating a new buffer would cost more than
  * compressing or decompressing.
  */
-import { Scratch } from '../../foundation/base/index.js';
+import { EMPTY_BYTES, Scratch } from '../../foundation/base/index.js';
 import { REUSED_RESULT_BYTES_MAX, type Compressor } from '../../foundation/ports/index.js';
-import { compressBlock, decompressBlock, MATCH_TABLE_SIZE } from './lz4-block.js';
+import { blockBytesMax, compressBlock, decompressBlock, isWorthCompressing } from './lz4-block.js';
 import { Lz4Thread } from './lz4-thread.js';
 
 const MAGIC = 0x184d2204;
@@ -40,15 +40,14 @@ const FRAME_HEADER = Uint8Array.of(0x04, 0x22, 0x4d, 0x18, 0x40, 0x70, 0xdf);
 const WRITTEN_BLOCK_BYTES = 4 * 1024 * 1024;
 const FIRST_BLOCK_AT = FRAME_HEADER.length + 4;
 
-const matchTable = new Int32Array(MATCH_TABLE_SIZE);
 const packedScratch = new Scratch(frameBytesMax(REUSED_RESULT_BYTES_MAX));
 const plainScratch = new Scratch(REUSED_RESULT_BYTES_MAX);
 
 export const lz4Compressor: Compressor = {
   compress(plain) {
     const frame = packedScratch.take(frameBytesMax(plain.length));
-    if (plain.length > COMPRESSED_BYTES_MAX) return writeFrame(frame, plain, 0);
-    return writeFrame(frame, plain, compressBlock(plain, frame.subarray(FIRST_BLOCK_AT), matchTable));
+    if (plain.length > COMPRESSED_BYTES_MAX || !isWorthCompressing(plain)) return writeFrame(frame, plain, 0);
+    return writeFrame(frame, plain, compressBlock(plain, frame.subarray(FIRST_BLOCK_AT)));
   },
 
   decompress(packed, plainBytes) {
@@ -69,7 +68,7 @@ export const lz4Compressor: Compressor = {
         if (to + blockBytes > plainBytes) throw new Error(`LZ4 frame holds more than ${plainBytes} bytes`);
         plain.set(packed.subarray(from, from + blockBytes), to);
         to += blockBytes;
-      } else to = decompressBlock(packed.subarray(from, from + blockBytes), plain, to);
+      } else to = decompressBlock(packed, from, from + blockBytes, plain, to);
       from += blockBytes + (frame.blockChecksum ? 4 : 0);
     }
     from += frame.contentChecksum ? 4 : 0;
@@ -85,7 +84,8 @@ export function lz4CompressorWithThread(): Compressor {
   return {
     ...lz4Compressor,
     compressInBackground(chunks, done) {
-      thread.compress(chunks, (blocks) =>
+      const wanted = chunks.map((chunk) => (isWorthCompressing(chunk) ? chunk : EMPTY_BYTES));
+      thread.compress(wanted, (blocks) =>
         done((index) => {
           const plain = chunks[index] as Uint8Array;
           const block = blocks?.[index];
@@ -99,17 +99,17 @@ export function lz4CompressorWithThread(): Compressor {
   };
 }
 
-/** The size of a frame with uncompressed blocks. Each block has a length field, and a length of 0 ends the frame. */
+/** The bound for a block also covers the length fields of a large input, which is stored as several blocks. */
 function frameBytesMax(plainBytes: number): number {
-  return FRAME_HEADER.length + plainBytes + 4 * (Math.ceil(plainBytes / WRITTEN_BLOCK_BYTES) + 1);
+  return FIRST_BLOCK_AT + blockBytesMax(plainBytes) + 4;
 }
 
-/** Completes a frame that has a block of `blockBytes` at `FIRST_BLOCK_AT`. Without one, `plain` is stored uncompressed. */
+/** Completes a frame that has a block of `blockBytes` at `FIRST_BLOCK_AT`. If that saves nothing, `plain` is stored uncompressed. */
 function writeFrame(frame: Uint8Array, plain: Uint8Array, blockBytes: number): Uint8Array {
   const view = new DataView(frame.buffer, frame.byteOffset, frame.length);
   frame.set(FRAME_HEADER);
   let at = FRAME_HEADER.length;
-  if (blockBytes > 0) {
+  if (blockBytes > 0 && blockBytes < plain.length) {
     view.setUint32(at, blockBytes, true);
     at += 4 + blockBytes;
   } else {
@@ -137,8 +137,8 @@ function readFrameHeader(view: DataView, plainBytes: number): FrameHeader {
   if ((flags & VERSION_MASK) !== VERSION || (flags & FLAG.dictionary) !== 0) {
     throw new Error(`LZ4 frame with unsupported flags ${flags}`);
   }
-  const blockBytesMax = BLOCK_BYTES.get((view.getUint8(5) >> 4) & 7);
-  if (blockBytesMax === undefined) throw new Error('LZ4 frame with an unknown block size');
+  const blockSize = BLOCK_BYTES.get((view.getUint8(5) >> 4) & 7);
+  if (blockSize === undefined) throw new Error('LZ4 frame with an unknown block size');
   const hasSize = (flags & FLAG.contentSize) !== 0;
   if (hasSize) {
     const size = u32(view, 6) + u32(view, 10) * 4294967296;
@@ -146,7 +146,7 @@ function readFrameHeader(view: DataView, plainBytes: number): FrameHeader {
   }
   return {
     headerBytes: hasSize ? 15 : 7,
-    blockBytesMax,
+    blockBytesMax: blockSize,
     blockChecksum: (flags & FLAG.blockChecksum) !== 0,
     contentChecksum: (flags & FLAG.contentChecksum) !== 0,
   };

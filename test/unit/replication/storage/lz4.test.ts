@@ -8,6 +8,7 @@ import { MetricsRegistry, Prng } from '../../../../src/foundation/base/index.js'
 import { systemClock, systemTimers } from '../../../../src/adapters/index.js';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import { lz4Compressor, lz4CompressorWithThread } from '../../../../src/adapters/disk/lz4.js';
+import { compressBlock } from '../../../../src/adapters/disk/lz4-block.js';
 import { Lz4Thread } from '../../../../src/adapters/disk/lz4-thread.js';
 import { nodeFiles } from '../../../../src/adapters/disk/node-files.js';
 import type { Compressor } from '../../../../src/foundation/ports/index.js';
@@ -78,7 +79,13 @@ describe('LZ4', () => {
     }
   });
 
-  it('compresses text that follows bytes which it has hurried through', () => {
+  it('stores hexadecimal digits uncompressed, which would save almost nothing', () => {
+    const prng = new Prng(6);
+    const hex = Uint8Array.from({ length: 100_000 }, () => 48 + prng.below(16));
+    expect(Buffer.from(lz4Compressor.compress(hex)).includes(Buffer.from(hex))).toBe(true);
+  });
+
+  it('compresses text that follows bytes which do not compress', () => {
     const prng = new Prng(6);
     const noise = Uint8Array.from({ length: 100_000 }, () => prng.below(256));
     const rows = Array.from({ length: 3000 }, (_, id) => ({ id, balance: prng.below(1000), isActive: true }));
@@ -105,7 +112,7 @@ describe('LZ4', () => {
         resolve(blocks?.map(({ length }) => length)),
       ),
     );
-    expect(lengths).toEqual([11]);
+    expect(lengths).toEqual([compressBlock(new Uint8Array(100), new Uint8Array(200))]);
   });
 
   it.each([
