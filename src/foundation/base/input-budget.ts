@@ -21,6 +21,8 @@
  * connection's overhead.
  */
 export const SMALL_INPUT_BYTES = 16 * 1024;
+/** A node keeps accepting commands up to this size while larger ones have used up its memory for pending commands. */
+export const SMALL_COMMAND_BYTES = 128 * 1024;
 const CHECK_MS = 1_000;
 const SENDER_BYTES_MIN = 32 * 1024;
 /** How many bytes a resumed connection is expected to read before it calls `hold` again. */

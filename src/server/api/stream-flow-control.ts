@@ -12,7 +12,7 @@
  *
  * What becomes of a reply that doesn't fit is decided by the client's window (server/gateway/replies/window.ts).
  */
-import { WRITE_GRACE_MS, type MonoMs } from '../../foundation/base/index.js';
+import { SMALL_COMMAND_BYTES, WRITE_GRACE_MS, type MonoMs } from '../../foundation/base/index.js';
 import type { CommandGateway } from '../gateway/port.js';
 import type { Clock, Timers, WriteListener } from '../../foundation/ports/index.js';
 
@@ -46,7 +46,7 @@ export interface FlowControlDeps {
   /** The connection or pipeline that reads from the stream. Its `turn` method is called when reading can resume. */
   readonly owner: TurnTaker;
   readonly turns: StreamTurns;
-  readonly gateway: Pick<CommandGateway, 'hasRoom' | 'onRoom' | 'unsentBytesMax'>;
+  readonly gateway: Pick<CommandGateway, 'hasRoom' | 'hasRoomForSmall' | 'onRoom' | 'unsentBytesMax'>;
   readonly clock: Clock;
 }
 
@@ -73,24 +73,32 @@ export class StreamFlowControl {
 
   // Input.
 
-  /** Whether reading has to pause. `keptBytes` is the size of the replies that the owner hasn't written yet. */
-  mustPause(pendingCount: number, pendingBytes: number, keptBytes: number): boolean {
+  /**
+   * Whether reading has to pause. `keptBytes` is the size of the replies that the owner hasn't written yet. `inputBytes` is
+   * the most that its next command can have, if the owner asks again whenever more of it arrives.
+   */
+  mustPause(pendingCount: number, pendingBytes: number, keptBytes: number, inputBytes = Infinity): boolean {
     return (
       pendingCount >= PENDING_COMMANDS_MAX ||
       pendingBytes >= PENDING_BYTES_MAX ||
-      !this.deps.gateway.hasRoom ||
+      !this.hasRoomFor(inputBytes) ||
       this.hasTooMuchUnsent(keptBytes)
     );
   }
 
   /** Whether paused reading may resume. */
-  mayResume(pendingCount: number, pendingBytes: number, keptBytes: number): boolean {
+  mayResume(pendingCount: number, pendingBytes: number, keptBytes: number, inputBytes = Infinity): boolean {
     return (
       pendingCount <= PENDING_COMMANDS_MAX / 2 &&
       pendingBytes <= PENDING_BYTES_MAX / 2 &&
-      this.deps.gateway.hasRoom &&
+      this.hasRoomFor(inputBytes) &&
       !this.hasTooMuchUnsent(keptBytes)
     );
+  }
+
+  private hasRoomFor(inputBytes: number): boolean {
+    const { gateway } = this.deps;
+    return gateway.hasRoom || (inputBytes <= SMALL_COMMAND_BYTES && gateway.hasRoomForSmall === true);
   }
 
   hasTooMuchUnsent(keptBytes: number): boolean {

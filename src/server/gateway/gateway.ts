@@ -80,6 +80,10 @@ export class Gateway implements CommandGateway {
     return this.deps.dispatcher.hasRoom;
   }
 
+  get hasRoomForSmall(): boolean {
+    return this.deps.dispatcher.hasRoomForSmall === true;
+  }
+
   onRoom(listener: () => void): void {
     this.deps.dispatcher.onRoom(listener);
   }

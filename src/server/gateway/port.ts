@@ -85,6 +85,8 @@ export interface CommandGateway {
    * Whether the gateway accepts more requests. If not, stop reading from clients until the `onRoom` listener is called.
    */
   readonly hasRoom: boolean;
+  /** Without `hasRoom`: whether it still accepts commands of up to `SMALL_COMMAND_BYTES`, because large ones have taken the room. */
+  readonly hasRoomForSmall?: boolean;
   onRoom(listener: () => void): void;
   /** The sessions of resumable connections. */
   readonly connections: ConnectionSessions;

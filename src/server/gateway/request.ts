@@ -269,6 +269,7 @@ export interface ShardDispatcher {
   waitsForLeader(client: GatewayClient): boolean;
   readonly isStopped?: boolean;
   readonly hasRoom: boolean;
+  readonly hasRoomForSmall?: boolean;
   onRoom(listener: () => void): void;
 }
 

@@ -25,6 +25,8 @@ import { Mark, PendingState, type PendingTable } from './pending-table.js';
 
 /** Paused front ends resume when usage drops to this fraction of the limit. */
 const RESUME_RATIO = 0.8;
+/** While large commands have used up the limit, small ones may take this fraction of it in addition. */
+const SMALL_RATIO = 1 / 4;
 export const SHARD_IS_BUSY = 'the shard is busy with a long request';
 const UNREAD = 'the client has too many unread replies or large commands; read its replies, then retry';
 /** The failures that say only that no leader was found in time. */
@@ -62,6 +64,7 @@ export class CommandReplies {
   private readonly soon: { readonly handle: number; readonly result: Uint8Array }[] = [];
   private readonly roomListeners: (() => void)[] = [];
   private hadRoom = true;
+  private hadRoomForSmall = true;
 
   constructor(private readonly deps: CommandRepliesDeps) {}
 
@@ -72,15 +75,25 @@ export class CommandReplies {
     return hasRoom;
   }
 
+  get hasRoomForSmall(): boolean {
+    const { table, pendingBytesMax } = this.deps;
+    const hasRoom = table.cappedBytes < SMALL_RATIO * pendingBytesMax && !table.nearlyFull;
+    if (!hasRoom) this.hadRoomForSmall = false;
+    return hasRoom;
+  }
+
   onRoom(listener: () => void): void {
     this.roomListeners.push(listener);
   }
 
-  /** If `hasRoom` was false and enough capacity is free again, calls the `onRoom` listeners. */
+  /** If there was no room and enough capacity is free again, calls the `onRoom` listeners. */
   announceRoom(): void {
     const { table, pendingBytesMax } = this.deps;
-    if (this.hadRoom || table.bytes > pendingBytesMax * RESUME_RATIO) return;
-    this.hadRoom = true;
+    if (this.hadRoom) return;
+    const resumeBytes = pendingBytesMax * RESUME_RATIO;
+    if (table.bytes <= resumeBytes) this.hadRoom = true;
+    else if (this.hadRoomForSmall || table.cappedBytes > SMALL_RATIO * resumeBytes) return;
+    this.hadRoomForSmall = true;
     for (const listener of this.roomListeners) listener();
   }
 

@@ -1,5 +1,6 @@
 /** The gateway's pending commands, and the state that each is in. */
 import {
+  SMALL_COMMAND_BYTES,
   assert,
   type ByteWriter,
   Consistency,
@@ -140,6 +141,8 @@ export class PendingTable {
   /** The number of pending commands, and their total size. */
   count = 0;
   bytes = 0;
+  /** The same, with at most `SMALL_COMMAND_BYTES` for each command. */
+  cappedBytes = 0;
 
   /** True if no index is free, so new commands must be rejected. */
   get full(): boolean {
@@ -189,6 +192,7 @@ export class PendingTable {
     if (request.home !== null) this.homes.set(pendingIndex, request.home);
     this.count++;
     this.bytes += bytes;
+    this.cappedBytes += Math.min(bytes, SMALL_COMMAND_BYTES);
     client.queue.add(shard, isInLog(flags));
     if (hasFlag(flags, CommandFlag.write)) client.queue.writes++;
     return pendingIndex;
@@ -225,7 +229,9 @@ export class PendingTable {
     else this.leaveLocal(pendingIndex);
     if (this.homes.size > 0) this.homes.delete(pendingIndex);
     this.count--;
-    this.bytes -= this.sizes[pendingIndex] as number;
+    const bytes = this.sizes[pendingIndex] as number;
+    this.bytes -= bytes;
+    this.cappedBytes -= Math.min(bytes, SMALL_COMMAND_BYTES);
     this.unlink(pendingIndex, client);
     this.clients[pendingIndex] = this.commands[pendingIndex] = this.views[pendingIndex] = null;
     this.states[pendingIndex] = PendingState.free;

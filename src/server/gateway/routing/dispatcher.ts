@@ -399,6 +399,10 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     return this.replies.hasRoom;
   }
 
+  get hasRoomForSmall(): boolean {
+    return this.replies.hasRoomForSmall;
+  }
+
   onRoom(listener: () => void): void {
     this.replies.onRoom(listener);
   }

@@ -219,6 +219,25 @@ test('capacity runs out at the limit on bytes in flight, and returns with the re
   expect(sink.lines).toHaveLength(sent);
 });
 
+test('while large commands use up that limit, small ones get a quarter of it', () => {
+  const w = new GatewayWorld(1, { inflightBytesMax: 1_000_000 });
+  const node = w.node(1);
+  const { dispatcher } = node;
+  w.lead(1, 1, 1);
+  const sink = new RecordingSink();
+  let room = 0;
+  dispatcher.onRoom(() => room++);
+  node.submit(sink, 0, setCommand('a', 'x'.repeat(100_000)));
+  node.submit(sink, 1, setCommand('a', 'x'.repeat(1_000_000)));
+  expect([dispatcher.hasRoom, dispatcher.hasRoomForSmall]).toEqual([false, true]);
+  node.submit(sink, 2, setCommand('a', 'x'.repeat(50_000)));
+  expect(dispatcher.hasRoomForSmall).toBe(false);
+  node.replica(1).ok();
+  expect([room, dispatcher.hasRoom, dispatcher.hasRoomForSmall]).toEqual([1, false, true]);
+  node.replica(1).ok();
+  expect([room, dispatcher.hasRoom]).toEqual([2, true]);
+});
+
 test('a forgotten sink gets no more replies, and its capacity is released', () => {
   const w = new GatewayWorld(1, { inflightBytesMax: 100 });
   const node = w.node(1);

@@ -398,7 +398,8 @@ export class Connection
   private mustPause(): boolean {
     const { wait, replies } = this.context;
     const isFull =
-      wait.isWaiting || this.flow.mustPause(replies.inFlight, replies.commandBytes, replies.keptBytes);
+      wait.isWaiting ||
+      this.flow.mustPause(replies.inFlight, replies.commandBytes, replies.keptBytes, this.nextBytesMax);
     return isFull && !wait.skipsInput;
   }
 
@@ -408,7 +409,12 @@ export class Connection
     if (this.waitsForInput) return false;
     if (wait.skipsInput) return true;
     if (isWaiting) return false;
-    return this.flow.mayResume(replies.inFlight, replies.commandBytes, replies.keptBytes);
+    return this.flow.mayResume(replies.inFlight, replies.commandBytes, replies.keptBytes, this.nextBytesMax);
+  }
+
+  /** The largest request that the input so far can become. An EXEC sends its whole transaction. */
+  private get nextBytesMax(): number {
+    return this.parser.buffered + this.client.transaction.heldBytes;
   }
 
   private reject(reason: 'protocol' | 'slow_input', text: string): void {

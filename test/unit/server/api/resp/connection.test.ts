@@ -422,6 +422,26 @@ describe('limits', () => {
     expect([a.text, b.text]).toEqual(['$-1\r\n', '$-1\r\n']);
   });
 
+  it('while large commands fill the gateway, small commands run, and large ones and large transactions wait', () => {
+    const harness = new RespHarness();
+    const [small, large, transaction] = [harness.connect(), harness.connect(), harness.connect()];
+    harness.gateway.hasRoom = false;
+    harness.gateway.hasRoomForSmall = true;
+    harness.send(large, multibulk('SET', 'a', 'v'.repeat(200_000)));
+    harness.send(transaction, multibulk('MULTI'));
+    for (let i = 0; i < 4; i++) harness.send(transaction, multibulk('SET', 'b', 'v'.repeat(50_000)));
+    harness.send(transaction, multibulk('EXEC'));
+    harness.send(small, multibulk('PING'));
+    harness.send(small, multibulk('SET', 'c', 'v'.repeat(10_000)));
+    harness.settle();
+    expect([small.text, large.paused, transaction.paused]).toEqual(['+PONG\r\n+OK\r\n', true, true]);
+    expect(harness.gateway.submitted).toBe(1);
+    harness.gateway.giveRoom();
+    harness.settle();
+    expect(large.text).toBe('+OK\r\n');
+    expect(transaction.text).toContain('*4\r\n');
+  });
+
   it('bytes that arrive while reading is paused are queued behind earlier bytes', () => {
     const harness = new RespHarness();
     const client = harness.connect();

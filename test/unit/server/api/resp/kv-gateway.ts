@@ -75,6 +75,7 @@ interface Waiting {
 
 export class KvGateway implements ShardDispatcher {
   hasRoom = true;
+  hasRoomForSmall = false;
   placements = NO_PLACEMENTS;
   /** False until the first map arrives. */
   mapKnown = true;
