@@ -92,8 +92,9 @@ export function divideByValue(
   return division.amounts;
 }
 
+/** With exactly what a large write lacks, the next small one would have to wait again, or evict the large value. */
 function lackOf({ needed, used }: Demand): number {
-  return needed === 0 ? 0 : Math.max(needed - used, used * PRESSURE_ROOM_RATIO);
+  return needed === 0 ? 0 : Math.max((needed - used) * (1 + STEP_RATIO), used * PRESSURE_ROOM_RATIO);
 }
 
 /**

@@ -303,16 +303,31 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     const use = uses.get(group);
     return share === undefined || (use !== undefined && use.budgetVersion >= share.version);
   };
+  /** What the shard's waiting writes lack. A shard stays under pressure for a while after it has got that. */
+  const lackOf = (group: GroupId): number => {
+    const use = uses.get(group);
+    return use === undefined ? 0 : Math.max(0, d.neededOf(use) - present(group));
+  };
+  const settledNodes = new Set([...onNode.keys()].filter((node) => onNode.get(node)?.every(isSettled)));
+  // No share grows on a node with an unconfirmed change. If usage jumps, some shard could shrink after every report, and
+  // waiting writes would never get the memory.
+  const pausedNodes = new Set(
+    [...onNode.keys()].filter(
+      (node) =>
+        !isMigratingSlots && !settledNodes.has(node) && onNode.get(node)?.some((group) => lackOf(group) > 0),
+    ),
+  );
   const next = new Map<GroupId, number>();
   for (const shard of shards) {
     const { id: group, replicas } = shard;
     const [target, now] = [targets.get(group), present(group)];
     if (target === undefined) continue;
+    const mayShrink = !replicas.some(({ node }) => pausedNodes.has(node));
     if (target === 0) {
       // None of the shard's nodes has a limit anymore. A node that hasn't reported yet may still have one.
       if (now !== 0 && replicas.every(({ node }) => limits.has(node))) next.set(group, 0);
     } else if (now === 0 && !hasSlots(shard)) next.set(group, SHARE_MIN); // grows as other shares shrink
-    else if (now === 0 || target < now * (1 - moveRatio)) next.set(group, target);
+    else if (now === 0 || (mayShrink && target < now * (1 - moveRatio))) next.set(group, target);
   }
   const written = (group: GroupId): number => next.get(group) ?? present(group);
   const stepMinOf = (group: GroupId): number => {
@@ -325,7 +340,6 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
     const isUrgent = isMigratingSlots || (use !== undefined && isShort(use, d));
     return isUrgent && target > present(group) + stepMinOf(group) ? target : written(group);
   };
-  const settledNodes = new Set([...onNode.keys()].filter((node) => onNode.get(node)?.every(isSettled)));
   for (const [node, groups] of onNode) {
     const limit = limitOn(limits, node, d) ?? 0;
     // Each step is confirmed before the next begins. Otherwise some change would always be unconfirmed, and shards would
@@ -347,7 +361,10 @@ function divide(inputs: ShareInputs, d: Dimension): Map<GroupId, number> {
   };
   for (const [node, groups] of onNode) taken.set(node, sumOf(groups.map(takenBy)));
   const pressureOf = ({ id }: MetaShard): number => Number(isUnderPressure(uses.get(id)));
-  for (const { id: group, replicas } of [...shards].sort((a, b) => pressureOf(b) - pressureOf(a))) {
+  // Free memory goes to waiting writes first, and among them to those that it is most likely to be enough for.
+  const rankOf = ({ id }: MetaShard): number => lackOf(id) || Number.MAX_VALUE;
+  const byUrgency = shards.toSorted((a, b) => rankOf(a) - rankOf(b) || pressureOf(b) - pressureOf(a));
+  for (const { id: group, replicas } of byUrgency) {
     const [target, now, stepMin] = [targets.get(group) ?? 0, present(group), stepMinOf(group)];
     if (now === 0 || target <= now + stepMin) continue;
     // What the shard holds beyond its share is already counted.

@@ -79,7 +79,10 @@ export class MemoryReporter {
         (last.charge > (last.budgetBytes || Infinity) && now.charge < last.charge) ||
         (last.items > (last.budgetItems || Infinity) && now.items < last.items);
       const isNewlyUnderPressure = isUnderPressure(now) && !isUnderPressure(last);
-      if (hasShrunk || isNewlyUnderPressure || now.budgetVersion !== last.budgetVersion) return true;
+      // A shard stays under pressure for a while after it has got what it needed.
+      const lacksAgain = now.neededBytes > now.budgetBytes && last.neededBytes <= last.budgetBytes;
+      if (hasShrunk || isNewlyUnderPressure || lacksAgain || now.budgetVersion !== last.budgetVersion)
+        return true;
     }
     return false;
   }

@@ -52,6 +52,10 @@ it('waiting writes take any evictable memory above the minimum, and no other', (
   expect(divide([2000], queue, cache(1000, 0, { kept: 900 }))).toEqual([1100, 900]);
 });
 
+it('a shard gets a little more than its large write lacks', () => {
+  expect(divide([2000], cache(100, 0, { needed: 900 }), cache(1900, 1e6))[0]).toBeGreaterThan(900);
+});
+
 it('stays within every limit, keeps what can’t be evicted, and wastes nothing', () => {
   for (let seed = 1; seed <= 300; seed++) {
     const prng = new Prng(seed);

@@ -96,6 +96,39 @@ describe('memory shares', () => {
     expect(nextShares(cluster)).toEqual([{ group: 2, bytesMax: 0, itemsMax: 400 }]);
   });
 
+  it('don’t shrink again before the last step is confirmed, so that a waiting write gets its memory', () => {
+    const cluster = new Cluster(1, 3, 1, (90 * MIB) / USABLE);
+    cluster.divide();
+    for (const group of [1, 2, 3]) cluster.use(group, 30 * MIB);
+    const wait = (): unknown => Object.assign(cluster.uses.get(1) as ShardUse, { neededBytes: 38 * MIB });
+    wait();
+    cluster.use(2, 10 * MIB);
+    cluster.divide();
+    expect(cluster.share(2)).toBeLessThan(25 * MIB);
+    cluster.use(3, MIB);
+    expect(cluster.divide()).toBe(0);
+    cluster.use(2, 10 * MIB);
+    cluster.divide();
+    expect(cluster.share(1)).toBeGreaterThanOrEqual(38 * MIB);
+  });
+
+  it('grow for a write that still waits before they grow for one that has got its memory', () => {
+    const cluster = new Cluster(1, 3, 1, (90 * MIB) / USABLE);
+    cluster.shares = [40, 1, 47].map((share, i) => ({
+      group: i + 1,
+      version: 1,
+      bytesMax: share * MIB,
+      itemsMax: 0,
+    }));
+    for (const [i, needed] of [39, 2, 0].entries()) {
+      cluster.use(i + 1, cluster.share(i + 1));
+      const use = cluster.uses.get(i + 1) as ShardUse;
+      Object.assign(use, { neededBytes: needed * MIB, evictableBytes: use.charge });
+    }
+    cluster.divide();
+    expect(cluster.share(2)).toBeGreaterThan(1.5 * MIB);
+  });
+
   it('are even at first, and leave an eighth for garbage and index', () => {
     const cluster = new Cluster(3, 16, 3, 160 * MIB);
     expect(cluster.divide()).toBe(16);
