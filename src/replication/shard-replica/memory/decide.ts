@@ -46,6 +46,8 @@ export const SHORT_WAIT_MS = 1000;
  * between the nodes and the coordinator, because other shards must shrink first.
  */
 export const LONG_WAIT_MS = 3000;
+/** How long a write waits for a larger budget if it could evict instead. The rest of its time is for those evictions. */
+const EVICTION_DELAY_MS_MAX = LONG_WAIT_MS - SHORT_WAIT_MS;
 /** How far overwrites may exceed the budget, as a fraction of it, while their values may be removed first. */
 const OVERWRITE_SHARE = 1 / 16;
 
@@ -166,6 +168,12 @@ function evictionFor(need: Need, ledger: Ledger, outlook: Outlook): Reason | nul
   return lacksMemory(NO_NEED, ledger) ? 'overLimit' : null;
 }
 
+/** Whether the write can afford to wait for a larger budget, so that a valuable key stays. It must never fail for that. */
+export function maySpareKeys(need: Need, ledger: Ledger, outlook: Outlook): boolean {
+  const mayWait = need.bytes.max > 0 && need.waitedMs < EVICTION_DELAY_MS_MAX && need.line === 'hasRoom';
+  return mayWait && mayBudgetGrow(ledger, outlook) && !isBudgetReduced(ledger, outlook);
+}
+
 /** Whether making room would evict more than the slack for growth that may not happen. */
 function risksNeedlessEviction(need: Need, ledger: Ledger): boolean {
   if (!ledger.hasEvictor || need.checksItself) return false;
@@ -250,7 +258,7 @@ function withoutRoom(need: Need, ledger: Ledger, outlook: Outlook): Reason {
   const { waitedMs, line } = need;
   if (mayBudgetGrow(ledger, outlook)) {
     if (ledger.hasEvictor && !outlook.isLoading && isFilling(ledger, outlook)) {
-      const isLate = waitedMs >= LONG_WAIT_MS - SHORT_WAIT_MS || line === 'tooManyBytes';
+      const isLate = waitedMs >= EVICTION_DELAY_MS_MAX || line === 'tooManyBytes';
       return isLate ? 'unusedMemoryIsLate' : 'unusedMemory';
     }
     if (waitedMs < LONG_WAIT_MS) return line === 'hasRoom' ? 'largerBudget' : 'tooSlow';

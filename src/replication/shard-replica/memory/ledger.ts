@@ -13,6 +13,11 @@ export const SLACK_SHARE = 1 / 64;
 /** For this long after an eviction, a shard counts as full, whatever its leader's node has. Another of its nodes may be smaller. */
 const FULL_FOR_MS = 60_000;
 
+export interface Room {
+  bytes: number;
+  items: number;
+}
+
 /** One unit's figures, either bytes or items. */
 export class Account {
   /** What the applied state holds. */
@@ -222,6 +227,16 @@ export function postponesEviction(ledger: Ledger, outlook: Outlook): boolean {
 /** Whether the shard evicts for its writes, once it knows its size. */
 export function isEvictionOn(ledger: Ledger, outlook: Outlook): boolean {
   return ledger.hasEvictor && !postponesEviction(ledger, outlook);
+}
+
+/** What the applied budget has left for further writes, if the shard evicts all that it may. */
+export function roomOf(ledger: Ledger, outlook: Outlook): Room {
+  const { bytes, items } = ledger;
+  const isEvicting = isEvictionOn(ledger, outlook) && ledger.evictableBytes > bytes.freed;
+  return {
+    bytes: bytes.limit - projected(bytes, 0) + (isEvicting ? ledger.evictableBytes - bytes.freed : 0),
+    items: isEvicting ? items.limit : items.limit - projected(items, 0),
+  };
 }
 
 export function mayEvictNow(ledger: Ledger, outlook: Outlook): boolean {

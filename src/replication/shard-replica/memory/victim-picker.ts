@@ -13,17 +13,17 @@ import {
   type HostServices,
   type WriteBatch,
 } from '../../group/index.js';
+import type { ShortageRecord } from './admission-report.js';
+import { maySpareKeys } from './decide.js';
 import type { LedgerKeeper } from './ledger-keeper.js';
 import {
   bytesBeyondSlack,
   bytesToFree,
   excess,
   excessOverNextBudget,
-  isBudgetReduced,
   isOverNextBudget,
   itemsBeyondSlack,
   lacksMemory,
-  mayBudgetGrow,
   mayEvictNow,
   type Ledger,
 } from './ledger.js';
@@ -37,7 +37,7 @@ export const EVICT_COUNT_MAX = 512;
  * evictor would come around to the items that it has already chosen.
  */
 const EVICTING_SHARE_MAX = 1 / 8;
-/** An eviction that frees this fraction of the budget beyond what is needed may wait for a larger budget instead. */
+/** A victim that frees this fraction of the budget beyond what is needed may be spared. */
 const LARGE_VICTIM_RATIO = 1 / 4;
 
 /** After 'tookClaimed', a write counted on a victim's value, so the open request must be estimated again. */
@@ -55,6 +55,7 @@ export class VictimPicker implements CommandSink {
   constructor(
     private readonly kv: Kv,
     private readonly keeper: LedgerKeeper,
+    private readonly shortages: ShortageRecord,
     private readonly metrics: HostServices['metrics'],
     private readonly wake: () => void,
     private readonly onEvicted: () => void,
@@ -112,13 +113,32 @@ export class VictimPicker implements CommandSink {
     if ((bytes <= 0 && items <= 0) || countMax === 0) return 'notTried';
 
     const victims: ItemRef[] = [];
+    const spared: ItemRef[] = [];
     let freedBytes = 0;
+    let sparedBytes = 0;
     // Try twice before failing a write, because the first attempt skips victims whose log entries were lost.
     const triesMax = need.bytes.max + need.items.max > 0 && ledger.evictionsInFlight === 0 ? 2 : 1;
-    for (let tries = 0; tries < triesMax && victims.length === 0; tries++) {
-      if (bytes > 0) freedBytes += evictor.choose(bytes, countMax, victims);
-      const missing = Math.min(countMax, items) - victims.length;
-      if (missing > 0) freedBytes += evictor.choose(Number.MAX_SAFE_INTEGER, missing, victims);
+    for (let tries = 0; tries < triesMax && victims.length + spared.length === 0; tries++) {
+      do {
+        const count = victims.length;
+        if (bytes > freedBytes)
+          freedBytes += evictor.choose(bytes - freedBytes, countMax - victims.length, victims);
+        const missing = Math.min(countMax, items) - victims.length;
+        if (missing > 0) freedBytes += evictor.choose(Number.MAX_SAFE_INTEGER, missing, victims);
+        if (victims.length === count || !this.sparesLast(victims, evictor, need, freedBytes - bytes, ledger))
+          break;
+        spared.push(victims.pop() as ItemRef);
+        freedBytes -= evictor.lastCharge;
+        sparedBytes += evictor.lastCharge;
+      } while (spared.length < 1 / LARGE_VICTIM_RATIO);
+    }
+    if (spared.length > 0) {
+      this.shortages.noteLackOfWrite(need, ledger);
+      // If the other keys can't make room, evicting them would only empty the shard.
+      const areTooFew = ledger.evictableBytes - ledger.bytes.freed - sparedBytes < bytes;
+      if (areTooFew && freedBytes < bytes) spared.push(...victims.splice(0));
+      for (const item of spared) evictor.keep(item);
+      if (victims.length === 0) return 'foundNone';
     }
     if (victims.length === 0) {
       // If few keys are evictable, the search takes several turns. Evictions in flight wake the writes themselves.
@@ -126,7 +146,6 @@ export class VictimPicker implements CommandSink {
       if (ledger.isSearching) this.wake();
       return 'foundNone';
     }
-    if (need.bytes.max > 0 && this.isWorthMoreMemory(evictor, freedBytes, bytes, ledger)) return 'foundNone';
 
     const { reservations } = this.keeper;
     this.victims.push(...victims);
@@ -156,18 +175,24 @@ export class VictimPicker implements CommandSink {
   }
 
   /**
-   * Whether to wait for a larger budget instead of evicting a very large key. A growing key pushes out the rest of its
-   * shard, and would be next before the coordinator has noticed, even if it is the node's busiest key.
+   * Whether to keep the victim that was chosen last, because it is very large, and worth more than the node's spare memory.
+   * A growing key pushes out the rest of its shard, and would be next before the coordinator has noticed, even if it is the
+   * node's busiest key. The shard then asks for a larger budget, but the write waits for it only if the other keys are too few.
    */
-  private isWorthMoreMemory(
+  private sparesLast(
+    victims: readonly ItemRef[],
     evictor: Evictor,
-    freedBytes: number,
-    neededBytes: number,
+    need: Need,
+    surplusBytes: number,
     ledger: Ledger,
   ): boolean {
     const { outlook } = this.keeper;
-    const isLarge = freedBytes - neededBytes > LARGE_VICTIM_RATIO * (ledger.budget.bytesMax || Infinity);
-    if (!isLarge || !mayBudgetGrow(ledger, outlook) || isBudgetReduced(ledger, outlook)) return false;
-    return evictor.marginalValue(ledger.nowMs, freedBytes, 0) > outlook.spareValue;
+    const { lastCharge } = evictor;
+    const isLarge =
+      Math.min(surplusBytes, lastCharge) > LARGE_VICTIM_RATIO * (ledger.budget.bytesMax || Infinity);
+    if (!isLarge || !maySpareKeys(need, ledger, outlook)) return false;
+    // Any new value seems valuable, although it may never be used again.
+    if ((evictor.uses?.countOf((victims.at(-1) as ItemRef).hash | 0) ?? Infinity) <= 1) return false;
+    return evictor.marginalValue(ledger.nowMs, lastCharge, 0) > outlook.spareValue;
   }
 }

@@ -4,6 +4,7 @@
  * - A client's commands stay in order, so a waiting command holds back the later ones with its queue ID.
  * - Writes that need memory get it in the order of their arrival. Other commands pass them, and take nothing that they
  *   wait for.
+ * - A larger budget can take seconds. While a write waits for one, much smaller writes that don't need it move ahead.
  * - The line never rejects a command for its size. It reports its `state`, and the first write then stops waiting.
  */
 import { assert, ENTRY_HEADER_BYTES, readU32, type MonoMs } from '../../../foundation/base/index.js';
@@ -12,14 +13,25 @@ import { isWriteOp, Op } from '../../../shard/protocol/index.js';
 import { endBatch, NO_QUEUE, pickBatch, type WriteBatch } from '../../group/index.js';
 import { isHarmlessOverwrite, type Reason } from './decide.js';
 import type { LedgerKeeper } from './ledger-keeper.js';
-import { lacksMoreThanReserved, type Ledger } from './ledger.js';
+import {
+  canEvictEnough,
+  isEvictionOn,
+  isLargerThan,
+  lacksMoreThanReserved,
+  type Ledger,
+  type Room,
+} from './ledger.js';
 import type { NeedEstimator, RemainingCommands } from './need-estimator.js';
 import type { LineState, Need } from './need.js';
+import type { Outlook } from './outlook.js';
 import type { MemoryReservation } from './reservation.js';
 
 /** The limit on the total size of waiting writes. It is large enough for several values of the default maximum size. */
 const WAITING_BYTES_MAX = 32 * 1024 * 1024;
 const WAITING_COUNT_MAX = 4096;
+
+/** A write moves ahead of one that waits for a larger budget only if it has at most this fraction of its size. */
+const SMALLER_RATIO = 1 / 2;
 
 export interface WaitingBatch extends RemainingCommands {
   batch: WriteBatch;
@@ -39,6 +51,15 @@ export function whoMayPass(waitsFor: Reason, need: Need, ledger: Ledger): Passin
   if (waitsFor === 'realGrowth') return need.bytes.ifMoved > 0 ? 'writesWithoutGrowth' : 'moves';
   // A passing overwrite reserves its full size. That does no harm only while the write lacks more than all reservations.
   return lacksMoreThanReserved(need, ledger) ? 'overwrites' : 'moves';
+}
+
+/**
+ * Whether smaller writes may take memory ahead of the first one. They must not take what it then lacks, so it has to be
+ * unable to use the present budget, or able to evict them.
+ */
+export function yieldsToSmaller(waitsFor: Reason, need: Need, ledger: Ledger, outlook: Outlook): boolean {
+  if (waitsFor !== 'largerBudget') return waitsFor === 'unusedMemory';
+  return isLargerThan(need, ledger.budget) || (isEvictionOn(ledger, outlook) && canEvictEnough(need, ledger));
 }
 
 export interface PassingListener {
@@ -98,6 +119,59 @@ export class WaitingLine {
     return left;
   }
 
+  /**
+   * Moves writes that are much smaller than `waitingBytes` to the front, as far as they fit into `room`. They are then
+   * decided like any other. Later arrivals queue behind the waiting write again, so it is first once its budget has come.
+   * Returns whether any has moved.
+   */
+  advanceSmaller(waitingBytes: number, room: Room): boolean {
+    const { estimator } = this;
+    const { need } = estimator;
+    const ahead = new CommandsAhead(this.hasher);
+    const advanced: WaitingBatch[] = [];
+    const replaced: WriteBatch[] = [];
+    for (const item of this.batches) {
+      const { batch, next, offset } = item;
+      const leaving: number[] = [];
+      const staying: number[] = [];
+      for (let i = next, end = offset; i < batch.count; i++) {
+        const start = end + 4;
+        end = start + readU32(batch.data, end);
+        const queueId = batch.queueIds[i] as number;
+        const mayAdvance =
+          !(item === this.first && i === next) &&
+          !ahead.hasQueue(queueId) &&
+          estimator.boundOf(batch.data, start, end) &&
+          need.bytes.max <= Math.min(room.bytes, SMALLER_RATIO * waitingBytes) &&
+          need.items.max <= room.items &&
+          !ahead.wouldBeLockedBy(batch.data, start, end);
+        (mayAdvance ? leaving : staying).push(i);
+        if (mayAdvance) {
+          room.bytes -= need.bytes.max;
+          room.items -= need.items.max;
+        } else ahead.add(queueId, batch.data, start, end);
+      }
+      if (staying.length === 0 && leaving.length > 0) advanced.push(item);
+      else if (leaving.length > 0) {
+        const smaller = pickBatch(batch, next, offset, batch.count, staying);
+        advanced.push({
+          batch: smaller,
+          next: 0,
+          offset: ENTRY_HEADER_BYTES,
+          trial: null,
+          sinceMs: item.sinceMs,
+        });
+        this.bytes += ENTRY_HEADER_BYTES;
+        remove(item, leaving);
+        replaced.push(batch);
+      }
+    }
+    for (const batch of replaced) endBatch(batch);
+    if (advanced.length === 0) return false;
+    this.batches = [...new Set([...advanced, ...this.batches])];
+    return true;
+  }
+
   /** Takes out the commands that don't have to wait, reserving their memory, and those that were withdrawn. */
   takePassing(passing: Passing, listener: PassingListener): void {
     const ahead = new CommandsAhead(this.hasher);
@@ -141,16 +215,13 @@ export class WaitingLine {
       } else {
         reservations.addPassing(reservation, this.estimator.need, batch.data, start, end);
       }
-      if (i === next) item.trial = null;
       leaving.push(i);
       this.count--;
       this.bytes -= 4 + end - start;
     }
     if (leaving.length === 0) return false;
     const passed = pickBatch(batch, next, offset, batch.count, notPassing);
-    item.batch = pickBatch(batch, next, offset, batch.count, leaving);
-    item.next = 0;
-    item.offset = ENTRY_HEADER_BYTES;
+    remove(item, leaving);
     if (passed.count > 0) listener.onPassed(passed, reservation);
     else endBatch(passed);
     return true;
@@ -172,12 +243,20 @@ export class WaitingLine {
       return isHarmlessOverwrite(estimator.need, keeper.read());
     }
     if (passing === 'writesWithoutGrowth' && mayMoveValues(bytes, start, end)) return false;
-    // The waiting commands have left the lock queue. If one of their keys were locked now, they would fail.
-    return bytes[start] !== Op.prepare || !ahead.usesKeysOf(bytes, start, end);
+    return !ahead.wouldBeLockedBy(bytes, start, end);
   }
 }
 
-/** The commands that keep waiting, up to the one that `takePassing` is looking at. */
+/** Gives `item` a new batch without the commands at `positions`. The caller ends the old one. */
+function remove(item: WaitingBatch, positions: readonly number[]): void {
+  const { batch, next, offset } = item;
+  if (positions[0] === next) item.trial = null;
+  item.batch = pickBatch(batch, next, offset, batch.count, positions);
+  item.next = 0;
+  item.offset = ENTRY_HEADER_BYTES;
+}
+
+/** The commands that keep waiting, up to the one that may pass them. */
 class CommandsAhead {
   private readonly queueIds = new Set<number>();
   /** The commands whose keys aren't in `keys` yet. They are read only if a `prepare` asks. */
@@ -196,7 +275,9 @@ class CommandsAhead {
     return this.queueIds.has(queueId);
   }
 
-  usesKeysOf(bytes: Uint8Array, start: number, end: number): boolean {
+  /** The waiting commands have left the lock queue. If a `prepare` locked one of their keys now, they would fail. */
+  wouldBeLockedBy(bytes: Uint8Array, start: number, end: number): boolean {
+    if (bytes[start] !== Op.prepare) return false;
     for (const each of this.unread.splice(0)) this.keys.add(this.keysOf(each.bytes, each.start, each.end));
     return this.keys.blocks(this.keysOf(bytes, start, end));
   }

@@ -50,6 +50,7 @@ import {
   isLargerThan,
   isOverNextBudget,
   mayBudgetGrow,
+  roomOf,
   SLACK_SHARE,
   usableBytes,
   type Ledger,
@@ -59,7 +60,7 @@ import { NO_NEED } from './need.js';
 import type { NodeOutlook } from './outlook.js';
 import type { MemoryReservation } from './reservation.js';
 import { VictimPicker } from './victim-picker.js';
-import { WaitingLine, whoMayPass, type Passing, type WaitingBatch } from './waiting-line.js';
+import { WaitingLine, whoMayPass, yieldsToSmaller, type Passing, type WaitingBatch } from './waiting-line.js';
 
 /**
  * Writes to a shard without a budget are checked only once the shard is larger than this. Below this size, in-flight
@@ -77,6 +78,8 @@ export class WriteAdmission implements Admission {
   /** Why the last call of `admit` made a write wait, and who may pass that write. */
   private waitsFor: Reason | 'slowdown' | null = null;
   private passing: Passing = 'moves';
+  /** The size of that write, if smaller ones may move ahead of it, and otherwise 0. */
+  private yieldingBytes = 0;
   /** The shard's lowest charge since it began to shrink into its next budget, and when that was reached. */
   private lowest: { readonly charge: number; readonly atMs: MonoMs } = { charge: 0, atMs: 0 };
   private advancedAtMs: MonoMs = -Infinity;
@@ -97,10 +100,10 @@ export class WriteAdmission implements Admission {
       if (this.isBusy) this.wake();
     };
     this.estimator = new NeedEstimator(kv, keeper);
-    this.picker = new VictimPicker(kv, keeper, host.metrics, () => this.wake(), onEvicted);
+    this.shortages = new ShortageRecord(replica, host.clock, keeper);
+    this.picker = new VictimPicker(kv, keeper, this.shortages, host.metrics, () => this.wake(), onEvicted);
     this.line = new WaitingLine(kv, keeper, this.estimator);
     this.limits = new EntryLimits(kv, keeper);
-    this.shortages = new ShortageRecord(replica, host.clock, keeper);
   }
 
   // ---- for the node ----------------------------------------------------------------------------------------------
@@ -174,8 +177,7 @@ export class WriteAdmission implements Admission {
   admit(batches: readonly WriteBatch[], stampMs: number): readonly WriteBatch[] {
     const { keeper, line, replica } = this;
     this.isDue = false;
-    this.waitsFor = null;
-    this.passing = 'moves';
+    this.forgetWait();
     keeper.updateCeiling();
     const ledger = keeper.read();
     if (line.isEmpty && isUnlimited(ledger)) return batches;
@@ -220,6 +222,12 @@ export class WriteAdmission implements Admission {
     this.replica.markDirty();
   }
 
+  private forgetWait(): void {
+    this.waitsFor = null;
+    this.passing = 'moves';
+    this.yieldingBytes = 0;
+  }
+
   // ---- entries ---------------------------------------------------------------------------------------------------
 
   /** Builds entries from the front of the line until a write has to wait, and then those that only evict. */
@@ -233,13 +241,22 @@ export class WriteAdmission implements Admission {
         return admitted;
       }
       const entry = first === undefined ? this.bareEviction(stampMs) : this.entryFrom(first, stampMs);
-      if (entry === null && line.first === first) return admitted;
-      if (entry === null) continue; // all of the batch's commands were rejected
+      if (entry === null && line.first === first && !this.advanceSmaller()) return admitted;
+      if (entry === null) continue; // another write is first now
       admitted = appended(admitted, entry);
       if (entry.count === 1 && entry.sinks[0] === picker) bareEvictions++;
     }
     this.isDue ||= picker.mayEvictMore(this.replica.batchesInFlightMax);
     return admitted;
+  }
+
+  /** Returns whether smaller writes have moved ahead of the first one. */
+  private advanceSmaller(): boolean {
+    const { yieldingBytes, line } = this;
+    if (yieldingBytes === 0 || !line.advanceSmaller(yieldingBytes, roomOf(this.keeper.read(), this.outlook)))
+      return false;
+    this.forgetWait();
+    return true;
   }
 
   /** Near `SHARD_BYTES_MAX`, a slot migration slows the clients down, so that splits catch up. */
@@ -266,6 +283,10 @@ export class WriteAdmission implements Admission {
     const { picker } = this;
     const { batch, next: first, offset: firstOffset } = item;
     const reservation = this.keeper.reservations.create();
+    const { need } = this.estimator;
+    need.waitedMs = this.host.clock.monoMs() - item.sinceMs;
+    need.line = this.line.state;
+    this.yieldingBytes = 0;
     picker.beginEntry();
     const rejected = this.admitAll(item, reservation) ? null : this.admitEach(item, reservation, stampMs);
     this.line.onDecided(item, item.next - first, item.offset - firstOffset);
@@ -359,7 +380,7 @@ export class WriteAdmission implements Admission {
       const start = item.offset + 4;
       const end = start + readU32(batch.data, item.offset);
       const grows = estimator.estimate(item, end, reservation, stampMs);
-      let decision: Decision = grows ? this.decideOn(item, mayFindVictims) : DECISIONS.fits;
+      let decision: Decision = grows ? this.decideOn(mayFindVictims) : DECISIONS.fits;
       if (decision.action === 'evict') {
         const picked = picker.makeRoom(
           reservation,
@@ -368,7 +389,7 @@ export class WriteAdmission implements Admission {
         );
         if (picked === 'tookClaimed') continue;
         mayFindVictims = picked !== 'foundNone';
-        decision = this.decideOn(item, false);
+        decision = this.decideOn(false);
         assert(decision.action !== 'evict', 'the evictor is asked once for each estimate');
       }
       this.remember(decision, keeper.ledger);
@@ -389,12 +410,10 @@ export class WriteAdmission implements Admission {
   }
 
   /** Gathers the inputs of `decide` for the command that was just estimated. Most writes don't need the costly ones. */
-  private decideOn({ sinceMs }: WaitingBatch, mayEvict: boolean): Decision {
+  private decideOn(mayEvict: boolean): Decision {
     const { estimator, outlook } = this;
     const { need } = estimator;
     const ledger = this.keeper.read();
-    need.waitedMs = ledger.nowMs - sinceMs;
-    need.line = this.line.state;
     need.mayEvict = mayEvict;
     if (mayEvict) this.picker.countEvictable(need, ledger);
     const decision = decide(need, ledger, outlook);
@@ -419,6 +438,9 @@ export class WriteAdmission implements Admission {
     if (action !== 'wait') return;
     this.waitsFor = reason;
     this.passing = whoMayPass(reason, need, ledger);
+    this.yieldingBytes = yieldsToSmaller(reason, need, ledger, this.outlook)
+      ? need.bytes.max + need.bytes.reused
+      : 0;
   }
 
   private reject(batch: WriteBatch, i: number, error: ErrorReason, start: number, end: number): void {

@@ -37,6 +37,10 @@ export interface Evictor {
    * An item's charge is the number of bytes that it counts against the shard's budget.
    */
   choose(chargeMin: number, countMax: number, into: ItemRef[]): number;
+  /** The charge of the last item that `choose` has appended. */
+  readonly lastCharge: number;
+  /** Tells that a chosen item won't be evicted, so that it may be chosen again. */
+  keep(item: ItemRef): void;
   /** After `choose` has found nothing: whether calling it again may find items, in pages that it hasn't reached yet. */
   readonly isSearching: boolean;
   /**
@@ -88,6 +92,7 @@ export function createEvictor(
 }
 
 class SamplingEvictor implements Evictor {
+  lastCharge = 0;
   private readonly ranking: Ranking;
   private readonly item = new Item();
   private cursor = 0;
@@ -160,6 +165,10 @@ class SamplingEvictor implements Evictor {
     return charge;
   }
 
+  keep({ version }: ItemRef): void {
+    this.recentVictims.delete(version);
+  }
+
   get isSearching(): boolean {
     return this.searchedBytes > 0 && this.endsPassed < WHOLE_SEARCH_ENDS;
   }
@@ -195,7 +204,8 @@ class SamplingEvictor implements Evictor {
       const version = this.versions[i] as number;
       into.push({ hash: this.hashes[i] as number, version });
       this.recentVictims.add(version);
-      charge += this.charges[i] as number;
+      this.lastCharge = this.charges[i] as number;
+      charge += this.lastCharge;
       count++;
     }
     return charge;
@@ -300,6 +310,7 @@ class SamplingEvictor implements Evictor {
       if (this.recentVictims.has(version)) continue;
       into.push({ hash, version });
       this.recentVictims.add(version);
+      this.lastCharge = charge;
       sum += charge;
     }
     return sum;
@@ -320,6 +331,10 @@ class RecentVictims {
 
   has(version: number): boolean {
     return this.versions[version % RECENT_VICTIMS] === version;
+  }
+
+  delete(version: number): void {
+    if (this.has(version)) this.versions[version % RECENT_VICTIMS] = 0;
   }
 
   /** Returns false if there were none. */

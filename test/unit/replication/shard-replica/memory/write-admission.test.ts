@@ -87,6 +87,10 @@ class Shard {
     this.t.settle();
   }
 
+  use(name: string, count: number): void {
+    for (let i = 0; i < count; i++) this.write(0, call('getrange', name, 0, 0));
+  }
+
   fill(count: number): void {
     for (let i = 0; i < count; i++) this.set(i, key(i));
     this.settle();
@@ -381,18 +385,56 @@ describe('a write that does not fit', () => {
   });
 
   it.each([
-    [0, []],
-    [1e6, ['1: ok']],
-  ])('evicts a very large key only if it is worth less than the spare memory’s %d', (value, told) => {
+    [8, 0, []],
+    [8, 1e6, ['1: ok']],
+    [0, 0, ['1: ok']],
+  ])('weighs a very large key with %i reads against spare memory that is worth %d', (reads, value, told) => {
     const shard = new Shard(10 * ITEM_BYTES);
     shard.expectMemory({ spare: 'freeable', spareValue: value });
     shard.set(0, 'aa', 'v'.repeat(950));
+    shard.use('aa', reads);
     shard.settle();
     shard.told();
     shard.set(1, 'zz');
     shard.tickFor(SHORT_WAIT_MS);
     expect(shard.told()).toEqual(told);
   });
+
+  it('evicts a very large and valuable key instead of failing, if the budget does not grow', () => {
+    const shard = new Shard(10 * ITEM_BYTES);
+    shard.expectMemory({ spare: 'freeable', spareValue: 0 });
+    shard.set(0, 'aa', 'v'.repeat(950));
+    shard.use('aa', 8);
+    shard.settle();
+    shard.told();
+    shard.set(1, 'zz');
+    shard.tickFor(2 * SHORT_WAIT_MS + 100);
+    expect(shard.told()).toEqual(['1: ok']);
+  });
+
+  it.each(['lru', 'lfu'] as const)(
+    'evicts other keys at once while it spares such a key, with %s',
+    (policy) => {
+      const shard = new Shard(20 * ITEM_BYTES, policy);
+      shard.expectMemory({ spare: 'freeable', spareValue: 0 });
+      shard.set(0, 'large', 'v'.repeat(1400));
+      shard.use('large', 8);
+      shard.fill(5);
+      for (let i = 5; i < 25; i++) {
+        shard.set(i, key(i));
+        shard.settle();
+        expect(shard.told()).toEqual([`${i}: ok`]);
+      }
+      shard.write(0, call('strlen', 'large'));
+      shard.settle();
+      expect(shard.told()).toEqual(['0: 1400']);
+      // A write that these keys can't make room for leaves them alone.
+      const { itemCount } = shard.t.kv;
+      shard.set(1, 'medium', 'v'.repeat(800));
+      shard.tickFor(100);
+      expect([shard.told(), shard.t.kv.itemCount]).toEqual([[], itemCount]);
+    },
+  );
 
   it('counts what it has evicted, because the shard asks for that much memory', () => {
     const shard = new Shard(2 * ITEM_BYTES);
@@ -617,6 +659,63 @@ describe('another client’s command that needs no memory', () => {
     expect(shard.told()).toEqual(['2: rejected OUT_OF_MEMORY']);
     shard.settle();
     expect(shard.told()).toEqual(['0: ok', '1: ok', '3: 1']);
+  });
+});
+
+describe('while a large write waits for a larger budget', () => {
+  /** A shard with a budget of ten items. Client 1 has sent a write of `items` times their size, and then a small one. */
+  function waitingShard(policy: EvictionPolicy, spare: Outlook['spare'], held: number, items: number): Shard {
+    const shard = new Shard(10 * ITEM_BYTES, policy);
+    shard.fill(held);
+    const possible = { bytesMax: 1e6, itemsMax: 0, obtainableBytes: 1e6 };
+    shard.t.replica.admission.outlook = { ...NO_OUTLOOK, spare, possibleBudget: () => possible };
+    shard.set(1, 'large', 'v'.repeat(items * ITEM_BYTES));
+    shard.set(2, 'next');
+    return shard;
+  }
+
+  function writeAsOthers(shard: Shard, count: number): string[] {
+    for (let i = 0; i < count; i++) {
+      shard.write(3, setCommand(key(100 + i), VALUE), 2 + i);
+      shard.settle();
+    }
+    return shard.told();
+  }
+
+  it.each([
+    ['a full cache', 'lfu', 'freeable', 10, 20, 30],
+    ['a full cache', 'lru', 'freeable', 10, 20, 30],
+    ['a cache that is filling', 'lfu', 'unused', 6, 5, 4],
+    ['a store that is too small for it', 'none', 'freeable', 6, 20, 4],
+    ['a store in which it needs the free memory', 'none', 'freeable', 6, 5, 0],
+  ] as const)(
+    'other clients’ small writes get what is left in %s (%s)',
+    (_, policy, spare, held, items, count) => {
+      const shard = waitingShard(policy, spare, held, items);
+      expect(writeAsOthers(shard, 30)).toEqual(Array<string>(count).fill('3: ok'));
+      expect(shard.t.kv.charge).toBeLessThanOrEqual(10 * ITEM_BYTES);
+      shard.budget(100 * ITEM_BYTES);
+      shard.tickFor(100);
+      expect(shard.told().slice(1)).toEqual(['1: ok', '2: ok', ...Array<string>(30 - count).fill('3: ok')]);
+    },
+  );
+
+  it('each client’s commands stay in order', () => {
+    const shard = waitingShard('lfu', 'freeable', 10, 20);
+    shard.write(3, setCommand('xx', 'first'), 2);
+    shard.write(4, getCommand('xx'), 2);
+    shard.write(5, setCommand('xx', 'second'), 2);
+    shard.write(6, setCommand('xx', 'v'.repeat(15 * ITEM_BYTES)), 2);
+    shard.write(7, setCommand('xx', 'last'), 2);
+    for (let i = 0; i < 4; i++) shard.settle();
+    expect(shard.told()).toEqual(['3: ok', '4: "first"', '5: ok']);
+  });
+
+  it('a stream of small writes doesn’t keep it out once it can evict them', () => {
+    const shard = waitingShard('lfu', 'freeable', 10, 20);
+    writeAsOthers(shard, 3);
+    shard.budget(21 * ITEM_BYTES);
+    expect(writeAsOthers(shard, 3)).toContain('1: ok');
   });
 });
 
