@@ -233,8 +233,7 @@ export class BulkClient {
   async dumpFunctions(): Promise<Uint8Array> {
     const call = knownCall(EMPTY_BYTES, 'function', [encodeUtf8('dump')]);
     call.isReadCommand = true;
-    const reply = await this.run(call);
-    return reply.type === 'string' ? reply.bytes : EMPTY_BYTES;
+    return this.run(call.map((reply) => (reply.type === 'string' ? copyBytes(reply.bytes) : EMPTY_BYTES)));
   }
 
   /**

@@ -4,7 +4,7 @@
  * collection's methods know each command's keys and whether it writes. So their reads are retried like any other read,
  * and each call stays in order with all other calls on its keys.
  */
-import { decodeExactUtf8, equalBytes, must, QuorateError } from '../../foundation/base/index.js';
+import { decodeExactUtf8, equalBytes, isBytes, must, QuorateError } from '../../foundation/base/index.js';
 import type { DecodedReply } from '../../foundation/cache-codec/index.js';
 import {
   checkOptions,
@@ -67,6 +67,7 @@ export interface CollectionCommand<Result> {
   readonly method: string;
   /** Returns the command's name and arguments. If it throws, the call rejects. */
   readonly words: () => readonly [string, ...CommandArgument[]];
+  /** The reply's bytes are only lent, so the result must not include views of them. */
   readonly result: (reply: DecodedReply) => Result;
   readonly options: CallOptions | undefined;
   /** This method's additional options. */
@@ -155,7 +156,7 @@ export class CollectionKey<T> {
     let cursor = '0';
     do {
       const from = cursor;
-      const [next, page] = await this.read({
+      const [next, items] = await this.read({
         method,
         options,
         ownOptions: ['match'],
@@ -167,16 +168,19 @@ export class CollectionKey<T> {
           SCAN_PAGE_ELEMENTS,
           ...optional('MATCH', options?.match),
         ],
-        result: pairOf,
+        result(reply) {
+          const [next, page] = pairOf(reply);
+          return [textOf(next), itemsIn(page)] as const;
+        },
       });
-      cursor = textOf(next);
-      yield* itemsIn(page);
+      cursor = next;
+      yield* items;
     } while (cursor !== '0');
   }
 
-  /** Throws INVALID_ARGUMENT. */
+  /** Bytes aren't copied, because the command is encoded as soon as it has its `words`. Throws INVALID_ARGUMENT. */
   encode(name: string, element: T): Uint8Array {
-    return encodeBare(element, this.form, name);
+    return this.form === 'bytes' && isBytes(element) ? element : encodeBare(element, this.form, name);
   }
 
   /** Throws INVALID_ARGUMENT. */

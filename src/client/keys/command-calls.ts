@@ -20,6 +20,7 @@ import {
   isBytes,
   QuorateError,
 } from '../../foundation/base/index.js';
+import { WireWriter } from '../../foundation/base/protobuf/index.js';
 import {
   CALL_OPERATION,
   decodeReply,
@@ -36,6 +37,7 @@ import { sharedDeadline } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { CALL_OPTIONS, type CallOptions } from '../client-options.js';
+import { evaluateNow } from '../evaluate-now.js';
 import {
   decodeString,
   encodeKey,
@@ -89,6 +91,10 @@ const EVAL_OPTIONS = [...OPTIONS, 'keys', 'args', 'readOnly'];
  */
 const SCRIPT_TRIALS = 16;
 const TRIAL_COUNTERS = 4096;
+/** A protobuf field's tag and length. */
+const FIELD_HEAD_BYTES_MAX = 6;
+/** Room for a call's other fields. */
+const CALL_MARGIN_BYTES = 32;
 
 export class CommandCalls {
   /** For unknown commands whose first key isn't their first argument, the key's last known position (starting at 1). */
@@ -114,14 +120,27 @@ export class CommandCalls {
     checkOptions(options, OPTIONS);
     const asBytes = readChoice('as', options?.as, ['string', 'bytes']) === 'bytes';
     const args = (options === undefined ? given : given.slice(0, -1)).map(encodeArgument);
-    const body = CALL_OPERATION.encode({ command, args, acceptsParts: true });
+    const body = encodeCall(command, args);
     const whole = sharedDeadline(this.deps, options);
     const name = command.toLowerCase();
     const isRead = READ_COMMANDS.has(name);
-    const send = (indexes: readonly number[]): Promise<DecodedReply | number> =>
+    const resultOf = (reply: DecodedReply): (() => Reply<string | Uint8Array>) => {
+      if (reply.type !== 'error')
+        return evaluateNow(() =>
+          isRead ? valueOf(reply, asBytes) : resultOfWrite(reply, (reply) => valueOf(reply, asBytes)),
+        );
+      // The error is created later, so that its stack includes the caller.
+      return () => {
+        throw errorOfReply(reply.text);
+      };
+    };
+    const send = (indexes: readonly number[]): Promise<ReturnType<typeof resultOf> | number> =>
       this.deps.runner.run('call', whole, () => {
         const [key = EMPTY_BYTES, ...otherKeys] = indexes.map((at) => args[at] ?? EMPTY_BYTES);
-        return Object.assign(commandCall(key, body, isRead), { otherKeys, listsAllKeys: listsAllKeys(name) });
+        const call = commandCall(key, body, isRead).map((reply) =>
+          typeof reply === 'number' ? reply : resultOf(reply),
+        );
+        return Object.assign(call, { otherKeys, listsAllKeys: listsAllKeys(name) });
       });
 
     const blocking = blockingCommandOf(command, args);
@@ -129,9 +148,9 @@ export class CommandCalls {
     try {
       let reply = await (blocking === null
         ? send(keyIndexesOf(name, args) ?? [(this.keyPositions.get(name) ?? 1) - 1])
-        : this.deps.runner.runApart('call', options, (traceParent) =>
-            this.blocking.run(blocking, options, traceParent),
-          ));
+        : this.deps.runner
+            .runApart('call', options, (traceParent) => this.blocking.run(blocking, options, traceParent))
+            .then(resultOf));
       if (typeof reply === 'number') {
         if (reply > 0) this.keyPositions.set(name, reply);
         reply = await send([reply - 1]);
@@ -141,8 +160,7 @@ export class CommandCalls {
           'UNAVAILABLE',
           `${command} was not run, because the nodes disagree about which arguments are keys`,
         );
-      if (reply.type === 'error') throw errorOfReply(reply.text);
-      return isRead ? valueOf(reply, asBytes) : resultOfWrite(reply, (reply) => valueOf(reply, asBytes));
+      return reply();
     } finally {
       if (!isRead) this.onWrite(args, true);
     }
@@ -183,13 +201,13 @@ export class CommandCalls {
 
 /**
  * Builds a generic call. Its result is the command's reply. If `key` isn't the command's first key, the result is
- * instead the position of the actual first key.
+ * instead the position of the actual first key. The reply's bytes are only lent to the functions given to `map`.
  */
 export function commandCall(key: Uint8Array, body: Uint8Array, isRead = false): Call<DecodedReply | number> {
   const routedBy = key.length > KEY_BYTES_MAX ? EMPTY_BYTES : key;
   const call = new Call(OperationKind.call, routedBy, ({ bytes, valueStart, valueEnd, number }) => {
     try {
-      return valueStart === valueEnd ? Number(number) : decodeReply(copyBytes(bytes, valueStart, valueEnd));
+      return valueStart === valueEnd ? Number(number) : decodeReply(bytes.subarray(valueStart, valueEnd));
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
       throw new QuorateError('INCOMPLETE', `the command ran, but its reply is unreadable: ${error.message}`);
@@ -200,9 +218,17 @@ export function commandCall(key: Uint8Array, body: Uint8Array, isRead = false): 
   return call;
 }
 
+/** Copies the arguments once, into a buffer that has room for all of them. */
+function encodeCall(command: string, args: readonly Uint8Array[]): Uint8Array {
+  const argsBytes = args.reduce((sum, { length }) => sum + FIELD_HEAD_BYTES_MAX + length, 0);
+  const w = new WireWriter(argsBytes + 3 * command.length + CALL_MARGIN_BYTES);
+  CALL_OPERATION.writeFields(w, { command, args, acceptsParts: true });
+  return w.view();
+}
+
 /** Builds a generic call whose first key is known. An error reply rejects. */
 export function knownCall(key: Uint8Array, command: string, args: readonly Uint8Array[]): Call<DecodedReply> {
-  return commandCall(key, CALL_OPERATION.encode({ command, args, acceptsParts: true })).map((reply) => {
+  return commandCall(key, encodeCall(command, args)).map((reply) => {
     if (typeof reply === 'number')
       throw new QuorateError(
         'INTERNAL',

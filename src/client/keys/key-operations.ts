@@ -54,7 +54,7 @@ type SetOptions = WriteOptions & FormOptions;
 /** Returns the remaining TTL. */
 const TTL_READER: LiveReader<number | undefined> = {
   missing: () => undefined,
-  borrowsEntry: true,
+  withFreshMs: (_result, freshMs) => freshMs,
   bare: (_bytes, _version, freshMs) => freshMs,
   enveloped: (_entry, _version, freshMs) => freshMs,
 };
@@ -94,7 +94,7 @@ export class KeyOperations implements KeyClient {
       });
       return liveCall<Entry<T> | undefined>(this.deps, key, options, {
         missing: () => undefined,
-        borrowsEntry: true,
+        withFreshMs: (entry, freshMs) => entry && { ...entry, ttlMs: ttlOf(freshMs) },
         bare: (bytes, ...meta) => entryOf(values.bare(bytes, ...meta), ...meta),
         enveloped: (entry, ...meta) => entryOf(values.enveloped(entry, ...meta), ...meta),
       });
@@ -271,7 +271,7 @@ export class KeyOperations implements KeyClient {
 
   private createReader(form: ValueForm | undefined): LiveReader<unknown> {
     const reader: LiveReader<unknown> = {
-      borrowsEntry: true,
+      withFreshMs: (value) => value,
       missing: () => undefined,
       bare: (bytes) => decodeBare(bytes, form),
       enveloped: (entry) => decodeInForm(this.deps.formats, entry, form),

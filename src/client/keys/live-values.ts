@@ -9,6 +9,7 @@ import type { Call, ReplyReader } from '../calls/call.js';
 import { sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ReadOptions } from '../client-options.js';
+import { evaluateNow } from '../evaluate-now.js';
 import { checkKey, type Key } from '../keys-and-values.js';
 import { readCall } from './operations.js';
 import { TagCheck } from './tag-check.js';
@@ -41,8 +42,11 @@ export function entryStateOf(
  * Turns what a read found into the caller's result. `version` is the key's version, even if the key counts as missing.
  */
 export interface LiveReader<T> {
-  /** If true, `enveloped` keeps no view of the entry's bytes, so they needn't be copied for it. */
-  readonly borrowsEntry?: boolean;
+  /**
+   * A reader that has this keeps no view of an entry's bytes, so they aren't copied for it. Its `enveloped` is called
+   * before the value's tags are checked, and this then corrects the result, because a tag may end the value's life earlier.
+   */
+  withFreshMs?(result: T, freshMs: number): T;
   missing(version: number): T;
   /**
    * Called for a value without an envelope (the SDK's header with metadata such as tags). `bytes` is a view that is
@@ -134,15 +138,18 @@ function replyReaderOf<T, Later>(
     if (!found) return reader.missing(0);
     const stored = bytes.subarray(valueStart, valueEnd);
     if (!hasEnvelope(stored) || options?.as === 'raw') return reader.bare(stored, version, ttlMs || Infinity);
-    const isBorrowed = reader.borrowsEntry === true;
-    let entry = parseEntry(isBorrowed ? stored : copyBytes(stored));
+    const entry = parseEntry(reader.withFreshMs ? stored : copyBytes(stored));
     if (entry.kind !== EntryKind.value) return reader.missing(version);
+    const early =
+      entry.tags.length > 0 && reader.withFreshMs && evaluateNow(() => reader.enveloped(entry, version, 0));
     const resultOf = (tags: readonly TagState[]): T => {
       const { state, freshMs } = entryStateOf(entry, ttlMs || null, tags);
-      return state === 'fresh' ? reader.enveloped(entry, version, freshMs) : reader.missing(version);
+      if (state !== 'fresh') return reader.missing(version);
+      return early && reader.withFreshMs
+        ? reader.withFreshMs(early(), freshMs)
+        : reader.enveloped(entry, version, freshMs);
     };
     if (entry.tags.length === 0) return resultOf([]);
-    if (isBorrowed) entry = parseEntry(copyBytes(stored));
     return defer(async () => {
       const check = started ?? new TagCheck(deps, decodeUtf8(key), { ...options, ...remaining });
       return resultOf(await check.statesOf(entry.tags, version));

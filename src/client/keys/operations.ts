@@ -1,5 +1,6 @@
 /** Builds the `Call` for each operation from the public API's arguments. Invalid arguments throw INVALID_ARGUMENT. */
 import {
+  BUFFERS,
   concatBytes,
   copyBytes,
   decodeUtf8,
@@ -192,6 +193,11 @@ export const readApplied: ReplyReader<Applied> = ({ applied, version }) => ({ ap
 
 export const readBytes: ReplyReader<Uint8Array | null> = ({ found, bytes, valueStart, valueEnd }) =>
   found ? copyBytes(bytes, valueStart, valueEnd) : null;
+/** Returns a view of the response, which the caller must give back to `BUFFERS`. */
+export const holdBytes: ReplyReader<Uint8Array> = ({ bytes, valueStart, valueEnd }) => {
+  BUFFERS.hold(bytes);
+  return bytes.subarray(valueStart, valueEnd);
+};
 /** For a tag's marker. A marker that another client has overwritten with other bytes just matches no value. */
 export const readString: ReplyReader<string | null> = ({ found, bytes, valueStart, valueEnd }) =>
   found ? decodeUtf8(bytes, valueStart, valueEnd) : null;

@@ -464,7 +464,7 @@ export class CachedNamespace<T> implements Namespace<T> {
     const policy = this.policyOf(options, UPDATE_OPTIONS);
     const call = sharedDeadline(deps, options);
     return retryInTurn<T | undefined>(deps, this.updates, key, call, async () => {
-      const seen = await store.read(key, call);
+      const seen = await store.read(key, call, 'rewrite');
       if (seen.hidesValue === true) throw valueLacksTag();
       const { clusterId } = deps.dispatcher.routes;
       // Decode a private copy, because `change` may modify its argument. `seen.value` is shared, and the near cache may
@@ -567,7 +567,7 @@ export class CachedNamespace<T> implements Namespace<T> {
     try {
       // Reserve half of the time for reading from a replica, in case the leader doesn't respond.
       const first = whole === null ? options : { ...options, deadline: Math.ceil(whole.deadline / 2) };
-      const seen = await this.store.read(key, first);
+      const seen = await this.store.read(key, first, 'once');
       const { state, value, version, freshMs } = seen;
       this.store.counter.count(key, state === 'fresh', seen);
       this.count(state === 'fresh' ? 'hit' : 'miss');

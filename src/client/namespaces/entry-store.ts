@@ -2,7 +2,14 @@
  * Reads and writes one namespace's entries in the cluster, and keeps the namespace's near cache (its in-process copies)
  * in sync. loading.ts builds on this.
  */
-import { decodeUtf8, equalBytes, QuorateError } from '../../foundation/base/index.js';
+import {
+  BUFFERS,
+  copyBytes,
+  decodeUtf8,
+  EMPTY_BYTES,
+  equalBytes,
+  QuorateError,
+} from '../../foundation/base/index.js';
 import type { Comparison, StoredEntry } from '../../foundation/cache-codec/index.js';
 import { invalidArgument } from '../arguments.js';
 import type { Call } from '../calls/call.js';
@@ -20,6 +27,7 @@ import {
   persistCall,
   touchCall,
   deleteCall,
+  holdBytes,
   readBytes,
   readWithMetaCall,
   readWritten,
@@ -50,7 +58,7 @@ import {
 import { EntryKind, NO_VALUE, ValueCoder, type CodedValue } from './value-coder.js';
 import { TagCheck } from '../keys/tag-check.js';
 import { confirmMarkers, isTooLateFor, takeGenerations, takeMarkers } from '../keys/tags.js';
-import type { Lookup } from './lookup.js';
+import type { Lookup, LookupUse } from './lookup.js';
 import { hasTags, naming, withKeptTags } from './named-tags.js';
 
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
@@ -93,12 +101,12 @@ export class EntryStore {
    * Reads the key linearizably, after this process's earlier writes to it and before its later ones. `expected` are tags
    * that the value probably has. It only has to have those of the namespace.
    */
-  async read(key: string, given: CallOptions, expected?: readonly string[]): Promise<Lookup> {
+  async read(key: string, given: CallOptions, use: LookupUse, expected?: readonly string[]): Promise<Lookup> {
     const options = sharedDeadline(this.deps, given);
-    if (!this.calls.has(key)) return this.readNow(key, options, true, expected);
+    if (!this.calls.has(key)) return this.readNow(key, options, true, use, expected);
     // The next call may start as soon as the read is sent. That call may be a write, so the value goes into the near
     // cache only if no other call is queued.
-    const send = async (isLast: boolean) => ({ lookup: this.readNow(key, options, isLast, expected) });
+    const send = async (isLast: boolean) => ({ lookup: this.readNow(key, options, isLast, use, expected) });
     return (await this.inTurn(key, options, send)).lookup;
   }
 
@@ -113,7 +121,7 @@ export class EntryStore {
     const copy = near.beginRead(key, fullKey);
     if (copy === null) return null;
     copy.prefetch = prefetch;
-    await this.readInto(copy, key, fullKey, { isForAnyReplica: true, signal });
+    await this.readInto(copy, key, fullKey, { isForAnyReplica: true, signal }, 'shared');
     return copy;
   }
 
@@ -126,7 +134,7 @@ export class EntryStore {
     try {
       const anyAge = Object.assign(sharedDeadline(this.deps, options), ANY_AGE);
       const { state, value, version, freshMs } = naming(
-        await this.lookUp(key, this.fullKey(key), anyAge, null, named),
+        await this.lookUp(key, this.fullKey(key), anyAge, null, 'once', named),
         named,
       );
       if (state === 'missing' || state === 'loading') return undefined;
@@ -404,7 +412,7 @@ export class EntryStore {
   ): Promise<Applied> {
     return this.change(key, options, (fullKey) =>
       untilApplied(this.deps, options, async () => {
-        const seen = await this.lookUp(key, fullKey, options, null);
+        const seen = await this.lookUp(key, fullKey, options, null, 'rewrite');
         const outcome = await attempt(fullKey, seen);
         if (outcome === 'skipped') return { result: { applied: false, version: liveVersionOf(seen) } };
         return outcome.applied ? { result: outcome } : null;
@@ -416,11 +424,12 @@ export class EntryStore {
     key: string,
     options: CallOptions,
     mayKeep: boolean,
+    use: LookupUse,
     expected?: readonly string[],
   ): Promise<Lookup> {
     const fullKey = this.fullKey(key);
     const copy = mayKeep ? (this.near?.beginRead(key, fullKey) ?? null) : null;
-    return this.readInto(copy, key, fullKey, options, expected);
+    return this.readInto(copy, key, fullKey, options, use, expected);
   }
 
   private async readInto(
@@ -428,12 +437,13 @@ export class EntryStore {
     key: string,
     fullKey: Uint8Array,
     options: OwnReadOptions,
+    use: LookupUse,
     expected?: readonly string[],
   ): Promise<Lookup> {
     const { near } = this;
     let lookup: Lookup | null = null;
     try {
-      const stored = await this.lookUp(key, fullKey, options, copy, expected);
+      const stored = await this.lookUp(key, fullKey, options, copy, use, expected);
       return (lookup = naming(stored, this.settings.policy.tags));
     } finally {
       if (copy !== null)
@@ -530,12 +540,13 @@ export class EntryStore {
     fullKey: Uint8Array,
     options: OwnReadOptions,
     copy: Copy | null,
+    use: LookupUse,
     expected = this.settings.policy.tags,
   ): Promise<Lookup> {
     const { deps, namespace } = this;
     const onRead = copy && ((marker: string) => this.near?.addMarker(copy, marker));
     const check = new TagCheck(deps, this.prefix + key, options, onRead);
-    const reading = deps.runner.run('get', options, () => readWithMetaCall(fullKey, options, readBytes));
+    const reading = deps.runner.run('get', options, () => readWithMetaCall(fullKey, options, holdBytes));
     check.start(expected);
     const found = await reading;
     const missing = {
@@ -551,18 +562,26 @@ export class EntryStore {
     if (found === null) return missing;
     let own: OwnShape | undefined;
     let decoded = { value: NO_VALUE, bytes: 0 };
+    let payload: Uint8Array = EMPTY_BYTES;
     try {
       own = ownShapeOf(found.value, this.version);
       const { entry } = own;
       if (entry.kind === EntryKind.value) {
         const { value, bytes } = await this.coder.decode(entry);
-        decoded = { value: this.coder.share(value, entry), bytes };
+        if (use === 'rewrite') payload = copyBytes(entry.payload);
+        const keep = (): CodedValue => ({
+          ...entry,
+          payload: use === 'rewrite' ? payload : copyBytes(entry.payload),
+        });
+        decoded = { value: this.coder.share(value, use === 'once' && copy === null ? null : keep), bytes };
       }
     } catch (error) {
       deps.events.emit('unreadable', { namespace, key, error });
       if (this.settings.onUnreadable === 'miss')
         return { ...missing, hasOtherShape: own?.hasOther ?? false, isUnreadable: true };
       throw unreadable(error);
+    } finally {
+      BUFFERS.give(found.value);
     }
     const { entry, sharedTags, hasOther: hasOtherShape } = own;
     // Ignore a lease whose TTL was removed, because it would never expire.
@@ -573,7 +592,7 @@ export class EntryStore {
     const { state, freshMs } = entryStateOf(entry, found.ttlMs, tags);
     const invalidTag = state === 'fresh' ? undefined : invalidTagOf(sharedTags, tags);
     if (state === 'missing') return { ...missing, tags: entry.tags, invalidTag };
-    const live = state === 'fresh' && entry.kind === EntryKind.value ? entry : null;
+    const live = state === 'fresh' && entry.kind === EntryKind.value ? { ...entry, payload } : null;
     return {
       value: decoded.value,
       bytes: decoded.bytes,

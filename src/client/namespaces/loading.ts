@@ -181,7 +181,7 @@ export class Loading {
    */
   private readFirst({ key, policy: { call, tags }, callers }: Request): Promise<Lookup> {
     if (callers.unsent === null || callers.unsent.deadline !== call.deadline) {
-      callers.unsent = { deadline: call.deadline, seen: this.store.read(key, call, tags) };
+      callers.unsent = { deadline: call.deadline, seen: this.store.read(key, call, 'shared', tags) };
       void Promise.resolve().then(() => (callers.unsent = null));
     }
     return callers.unsent.seen;
@@ -234,7 +234,7 @@ export class Loading {
       }
       if (callers.isOvertaken) continue;
       readAt = ++this.moments;
-      read = this.store.read(key, policy.call, policy.tags);
+      read = this.store.read(key, policy.call, 'shared', policy.tags);
     }
   }
 
@@ -322,7 +322,7 @@ export class Loading {
           if (!(await polling.next())) break;
           if (callers.isOvertaken) continue;
           const beganAt = ++this.moments;
-          seen = naming(await this.store.read(key, policy.call), policy.tags);
+          seen = naming(await this.store.read(key, policy.call, 'shared'), policy.tags);
           if (seen.state === 'fresh') return { value: seen.value, beganAt, storedTags: seen.tags };
           if (seen.state === 'loading') noteSighting(callers, seen.version, beganAt);
           const mayHaveEnded = awaited !== Infinity && seen.version !== awaited;
@@ -573,7 +573,7 @@ export class Loading {
     const { policy, isSkipped } = load;
     const coded = value === undefined ? null : coder.encode(value);
     // Callers get what a hit would return, rather than the loader's own object.
-    const shared = coded === null ? NO_VALUE : coder.share(await coder.readBack(coded), coded);
+    const shared = coded === null ? NO_VALUE : coder.share(await coder.readBack(coded), () => coded);
     return {
       value: shared,
       beganAt,

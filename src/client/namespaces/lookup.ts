@@ -1,6 +1,15 @@
 /** The result of reading one of a namespace's keys (entry-store.ts). */
 import type { SharedValue, StoredEntry, StoredTag } from './value-coder.js';
 
+/**
+ * What a read is for, which decides whether the encoded value is copied out of the response.
+ *
+ * - `once`: The value is taken at most once, so it isn't.
+ * - `shared`: It is copied if the value is mutable, because each further caller then decodes its own.
+ * - `rewrite`: It is always copied, for `live`.
+ */
+export type LookupUse = 'once' | 'shared' | 'rewrite';
+
 export interface Lookup {
   /**
    * `stale` means past its TTL. `soft` means that one of its tags was soft-invalidated (see ../keys/tags.ts). `missing`
@@ -15,7 +24,10 @@ export interface Lookup {
   readonly freshMs: number;
   /** Length of the encoded value. */
   readonly bytes: number;
-  /** The stored entry if the key has a fresh value, and otherwise null. A cached miss doesn't count as a value. */
+  /**
+   * The stored entry if the key has a fresh value, and otherwise null. A cached miss doesn't count as a value. The payload
+   * is empty unless the read was for a `rewrite`.
+   */
   readonly live: StoredEntry | null;
   /** The stored entry's tags, even if one of them was invalidated. */
   readonly tags: readonly StoredTag[];

@@ -185,15 +185,23 @@ export class ValueCoder {
     return payloadOf(this.formats, coded, compresses ? OWN_INFLATED_BYTES_MAX : INFLATED_BYTES_MAX);
   }
 
-  /** Wraps a value so that several callers can receive it. `value` is what `coded` decodes to. */
-  share(value: unknown, coded: CodedValue): SharedValue {
-    const shared = new SharedValue(
+  /**
+   * Wraps a value so that several callers can receive it. `keepCoded` returns what decodes to `value`, and is called only
+   * if each caller needs a copy of its own. It is null if the value is taken only once.
+   */
+  share(value: unknown, keepCoded: (() => CodedValue) | null): SharedValue {
+    const isImmutable = isPrimitive(value) || (this.freezes && freezeIfPossible(value));
+    if (isImmutable || keepCoded === null) return new SharedValue(value, null);
+    return this.shareMutable(value, keepCoded());
+  }
+
+  /** This is a separate method so that the closure doesn't keep the response that `keepCoded` refers to. */
+  private shareMutable(value: unknown, coded: CodedValue): SharedValue {
+    return new SharedValue(
       value,
       async () => (await this.decode(coded)).value,
       coded.payload.buffer.byteLength,
     );
-    if (this.freezes) shared.freezeIfPossible();
-    return shared;
   }
 
   /** `bytes` is the uncompressed length. Rejects if the codec can't read the value, or the schema rejects it. */
@@ -256,17 +264,14 @@ export class SharedValue {
    * mutable value only to the first caller.
    */
   private original: Promise<unknown> | null;
-  /** Makes a new copy of the value. Null if the value is immutable. */
-  private decode: (() => Promise<unknown>) | null;
 
-  /** `decode` makes a new copy from the encoded value, which is in a buffer of `bufferBytes`. */
+  /** `decode` makes a new copy from the encoded value, which is in a buffer of `bufferBytes`. It is null if none is needed. */
   constructor(
     private value: unknown,
-    decode: () => Promise<unknown>,
+    private readonly decode: (() => Promise<unknown>) | null,
     private readonly bufferBytes = 0,
   ) {
     this.original = Promise.resolve(value);
-    this.decode = isPrimitive(value) ? null : decode;
   }
 
   /** Returns a private copy, or a deeply frozen value. For an immutable value, this allocates nothing. */
@@ -285,25 +290,24 @@ export class SharedValue {
     // A codec's strings may be slices of the whole text.
     if (decode === null) return { value: this, bytes: Math.max(sizes.sizeOf(this.value), encodedBytes) };
     const value = new SharedValue(null, decode);
-    [value.original, value.decode] = [null, decode];
+    value.original = null;
     return { value, bytes: ENCODED_VALUE_BYTES + this.bufferBytes };
-  }
-
-  /** Freezes the value if possible, so that all callers can share one object. Call it before the first `take`. */
-  freezeIfPossible(): void {
-    const parts = new Set<unknown>([this.value]);
-    for (const part of parts) {
-      if (isPrimitive(part)) continue;
-      // Dates, maps, sets and bytes can be changed even when they are frozen.
-      if (!Array.isArray(part) && !isPlainObject(part)) return;
-      for (const inner of Object.values(part)) if (!isPrimitive(inner)) parts.add(inner);
-    }
-    for (const part of parts) Object.freeze(part);
-    this.decode = null;
   }
 }
 
-export const NO_VALUE = new SharedValue(undefined, () => Promise.resolve());
+export const NO_VALUE = new SharedValue(undefined, null);
+
+/** Freezes the value deeply, so that all callers can share one object. Returns false if that is impossible. */
+function freezeIfPossible(value: unknown): boolean {
+  const parts = new Set<unknown>([value]);
+  for (const part of parts) {
+    // Dates, maps, sets and bytes can be changed even when they are frozen.
+    if (!Array.isArray(part) && !isPlainObject(part)) return false;
+    for (const inner of Object.values(part)) if (!isPrimitive(inner)) parts.add(inner);
+  }
+  for (const part of parts) Object.freeze(part);
+  return true;
+}
 
 function isPrimitive(value: unknown): boolean {
   return value === null || (typeof value !== 'object' && typeof value !== 'function');

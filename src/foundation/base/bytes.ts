@@ -114,7 +114,7 @@ export class ByteWriter {
     if (this.length + count > this.buffer.length) this.grow(count);
   }
 
-  private grow(count: number): void {
+  protected grow(count: number): void {
     const { pool } = this;
     const needed = this.length + count;
     let capacity = Math.max(1, this.buffer.length * 2);

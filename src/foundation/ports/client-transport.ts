@@ -22,7 +22,7 @@ export interface TransportFailure {
 }
 
 export interface ClientStreamHandler {
-  /** If true, `onMessage` needs a message only until it returns, and a `Pipeline` stream may then reuse the buffer. */
+  /** If true, a `Pipeline` stream may lend messages in pooled buffers. To keep one after `onMessage`, the handler holds it. */
   readonly borrowsMessages?: boolean;
   /**
    * The node has accepted the stream. This is called once, before any other callback. If the stream fails before it is

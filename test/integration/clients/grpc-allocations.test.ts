@@ -81,6 +81,46 @@ describe('the SDK', () => {
     expect(read.allocated).toBeLessThan(2 + MARGIN);
     expect(read.copied).toBeLessThan(1 + MARGIN);
   });
+
+  /** `allocated` includes the socket's reads, and `copied` the pooled message. */
+  async function expectCosts(call: () => Promise<unknown>, allocated: number, copied: number): Promise<void> {
+    const costs = await costsOf(call);
+    expect.soft(costs.allocated, String(call)).toBeLessThan(allocated + MARGIN);
+    expect.soft(costs.copied, String(call)).toBeLessThan(copied + MARGIN);
+  }
+
+  // `own` is 1 if the caller's value is an `ArrayBuffer`. A load keeps a mutable value's bytes for other callers.
+  test.each([
+    ['bytes', VALUE, 1, 1],
+    ['text', 'x'.repeat(VALUE.length), 0, 0],
+    ['an object', { page: 'x'.repeat(VALUE.length) }, 0, 1],
+  ])("decodes %s of a namespace straight from the response's buffer", async (name, value, own, kept) => {
+    const pages = cache.namespace<unknown>(`pages-${own}${kept}`, {
+      ttl: '1h',
+      ...(kept > own && { codec: 'json' }),
+    });
+    await pages.set('k', value, { tags: [name] });
+    await expectCosts(() => pages.get('k'), 1 + own, 1);
+    await expectCosts(() => pages.getMany(['k']), 1 + own, 1);
+    await expectCosts(() => pages.getOrLoad('k', () => value), 1 + own + kept, 1 + kept);
+    await expectCosts(() => cache.get(`pages-${own}${kept}:k`), 1 + own, 1);
+  });
+
+  test("makes one copy of its own of a collection's element, or of a generic call's argument", async () => {
+    const hash = cache.hash('hash', { as: 'bytes' });
+    await expectCosts(() => hash.set({ field: VALUE }), 1, 2);
+    await expectCosts(() => hash.get('field'), 2, 1);
+    await expectCosts(() => cache.call('HSET', 'hash', 'field', VALUE), 1, 2);
+    await expectCosts(() => cache.call('HGET', 'hash', 'field'), 1, 1);
+  });
+
+  test("doesn't copy a message of many values as it grows", async () => {
+    const entries = Array.from(
+      { length: 10 },
+      (_, i) => [`k${i}`, VALUE.subarray(0, VALUE.length / 10)] as const,
+    );
+    await expectCosts(() => cache.setMany(entries, { as: 'bytes' }), 1, 1);
+  });
 });
 
 describe('a node', () => {
@@ -160,6 +200,13 @@ describe('a node', () => {
           options,
         );
         kept.push([(await cache.get(`${key} a`, options)) as Uint8Array, expected]);
+        const pages = cache.namespace<Uint8Array>(`pages-${id}-${round}`, { ttl: '1h', near: round === 1 });
+        await pages.set('k', expected, { tags: ['tag'] });
+        const load = (): Promise<Uint8Array> => pages.getOrLoad('k', () => VALUE);
+        const read = [...(await Promise.all([load(), load()])), await pages.get('k')];
+        read.push(await cache.get<Uint8Array>(`pages-${id}-${round}:k`));
+        expect(new Set(read.map((value) => value?.buffer)).size).toBe(read.length);
+        for (const value of read) kept.push([value as Uint8Array, expected]);
         const hash = cache.hash(`hash ${id}`, { as: 'bytes' });
         await hash.set({ field: expected });
         kept.push([(await hash.get('field')) as Uint8Array, expected]);

@@ -186,6 +186,8 @@ const doubleView = new DataView(doubleBytes.buffer);
 export class WireWriter extends ByteWriter {
   /** The buffer that a writer with a pool has between its messages. It isn't pooled. */
   private readonly restingBuffer: Uint8Array;
+  /** The size of the last message that `detach` returned in a pooled buffer. */
+  private lastPooledBytes = 0;
 
   /** With a `pool`, a message that outgrows `capacityBytes` is written to its buffers, until `detach` or `discard`. */
   constructor(
@@ -271,6 +273,7 @@ export class WireWriter extends ByteWriter {
       return this.buffer.slice(0, length);
     }
     const whole = this.view();
+    this.lastPooledBytes = messagePool?.hasSize(length) === true ? length : 0;
     this.reset();
     this.buffer = messagePool === null ? new Uint8Array(CAPACITY_BYTES) : this.restingBuffer;
     return whole;
@@ -282,6 +285,11 @@ export class WireWriter extends ByteWriter {
     if (this.messagePool === null || this.buffer === this.restingBuffer) return;
     this.messagePool.give(this.buffer);
     this.buffer = this.restingBuffer;
+  }
+
+  /** A large message is probably as large as the last one. Starting at that size saves copying it as it grows. */
+  protected override grow(count: number): void {
+    super.grow(Math.max(count, this.lastPooledBytes - this.length));
   }
 
   /** Writes a non-negative safe integer without validating it. */
