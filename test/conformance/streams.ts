@@ -28,7 +28,7 @@ class Side implements StreamHandler {
 
   onData(bytes: Uint8Array): void {
     if (this.closes > 0) this.late++;
-    this.parts.push(bytes);
+    this.parts.push(bytes.slice());
     this.bytes += bytes.length;
   }
 
@@ -121,16 +121,18 @@ export function streamSuite(name: string, createWorld: () => StreamWorld): void 
       expect(Buffer.from(client.all).toString()).toBe('and back');
     });
 
-    it('delivers plain arrays that are never modified afterward', async () => {
+    it('lends plain arrays', async () => {
       const { client, server } = await pair();
-      const parts: Uint8Array[] = [];
-      server.onData = (bytes) => void parts.push(bytes);
+      const prototypes: unknown[] = [];
+      const onData = server.onData.bind(server);
+      server.onData = (bytes) => {
+        prototypes.push(Object.getPrototypeOf(bytes));
+        onData(bytes);
+      };
       client.open.write(pattern(1000));
-      await world.until('bytes', () => parts.reduce((sum, p) => sum + p.length, 0) === 1000);
-      expect(parts.every((p) => Object.getPrototypeOf(p) === Uint8Array.prototype)).toBe(true);
-      client.open.write(new Uint8Array(1000).fill(0xff));
-      await world.until('more', () => parts.reduce((sum, p) => sum + p.length, 0) === 2000);
-      expect(Buffer.compare(Buffer.concat(parts).subarray(0, 1000), pattern(1000))).toBe(0);
+      await world.until('bytes', () => server.bytes === 1000);
+      expect(new Set(prototypes)).toEqual(new Set([Uint8Array.prototype]));
+      expect(Buffer.compare(server.all, pattern(1000))).toBe(0);
     });
 
     it('gives each stream an id of its own', async () => {

@@ -1,6 +1,5 @@
 /** Importing this makes the process overwrite every buffer that goes back to the pool, so that a later use shows. */
-import { BUFFERS } from '../../src/foundation/base/index.js';
-import { RESULT_BUFFERS } from '../../src/shard/protocol/index.js';
+import { BUFFERS, RESULT_BUFFERS } from '../../src/foundation/base/index.js';
 
 BUFFERS.check();
 RESULT_BUFFERS.check();

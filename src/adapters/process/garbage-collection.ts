@@ -1,8 +1,7 @@
 /** Tunes V8's garbage collector, so that a node stays within its memory limit and returns memory when it is idle. */
 import v8 from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { BUFFERS } from '../../foundation/base/index.js';
-import { RESULT_BUFFERS } from '../../shard/protocol/index.js';
+import { BUFFERS, RESULT_BUFFERS } from '../../foundation/base/index.js';
 import { repeatInBackground, sampleWhileBusy } from '../system.js';
 import { keepThreadHeapsSmall, trimNativeHeap } from './native-heap.js';
 

@@ -39,6 +39,7 @@ export * from './ownership.js';
 export * from './plural.js';
 export * from './prng.js';
 export * from './scratch-writer.js';
+export * from './result-pool.js';
 export * from './sequence-window.js';
 export * from './shapes.js';
 export * from './short-lists.js';

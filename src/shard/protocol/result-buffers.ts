@@ -6,49 +6,19 @@
  */
 import {
   allocateBytes,
-  BufferPool,
   BUFFERS,
   copyBytes,
+  LONG_RESULT_BYTES,
+  RESULT_BUFFERS,
+  REUSED_RESULT_BUFFER_BYTES_MAX,
   type ByteWriter,
 } from '../../foundation/base/index.js';
 
-/** A longer result leaves its writer together with its buffer, so that its receivers don't have to copy it. */
-export const LONG_RESULT_BYTES = 1024 * 1024;
 /** A result up to this size is copied in one piece when its buffer is full. */
 export const COPIED_RESULT_BYTES_MAX = 4 * 1024 * 1024;
-/** Enough for a value of the default `limits.valueBytesMax`. */
-const REUSED_BYTES_MAX = 16 * 1024 * 1024;
 /** Room for a value's head, and for what usually follows it, such as its version. */
 const MARGIN_BYTES = 64;
 const SHORT_BUFFER_BYTES = 4096;
-
-/**
- * `BUFFERS` ends at 2 MiB, because larger commands and frames are passed on without holds. A long result never becomes
- * either, so it can be reused at any size. While it is in use, this pool keeps what `BUFFERS` leaves of its allowance.
- * It may always keep half of that allowance, or buffers of sizes that are no longer needed could crowd it out.
- */
-class ResultBufferPool extends BufferPool {
-  private isInUse = false;
-
-  override hasSize(count: number): boolean {
-    return count > LONG_RESULT_BYTES && count <= REUSED_BYTES_MAX;
-  }
-
-  override give(view: Uint8Array): void {
-    this.isInUse = true;
-    this.keptBytesMax = Math.max(BUFFERS.keptBytesMax / 2, BUFFERS.keptBytesMax - BUFFERS.keptBytes);
-    super.give(view);
-  }
-
-  /** Empties the pool if nothing has been given back since the last call. */
-  clearIfIdle(): void {
-    if (!this.isInUse) this.clear();
-    this.isInUse = false;
-  }
-}
-
-/** Shared by all nodes of the process. */
-export const RESULT_BUFFERS = new ResultBufferPool();
 
 /** The writers that have taken a buffer from the pool, and the buffers that they get back afterward. */
 const shortBuffers = new WeakMap<ByteWriter, Uint8Array>();
@@ -61,7 +31,7 @@ export function reserveResult(w: ByteWriter, valueBytes: number): void {
 
 /** Does nothing if the copy would take too long, or the buffer couldn't be reused. The writer then grows as usual. */
 function growResult(w: ByteWriter, needed: number): void {
-  if (w.length > COPIED_RESULT_BYTES_MAX || needed > REUSED_BYTES_MAX) return;
+  if (w.length > COPIED_RESULT_BYTES_MAX || needed > REUSED_RESULT_BUFFER_BYTES_MAX) return;
   const isLong = needed > LONG_RESULT_BYTES;
   const buffer = isLong
     ? RESULT_BUFFERS.take(Math.max(needed, 2 * w.length))

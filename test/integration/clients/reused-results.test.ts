@@ -2,9 +2,8 @@
 import '../../support/checked-buffers.js';
 import { Redis } from 'ioredis';
 import { expect, onTestFinished, test } from 'vitest';
-import { BUFFERS } from '../../../src/foundation/base/index.js';
+import { BUFFERS, RESULT_BUFFERS } from '../../../src/foundation/base/index.js';
 import { testCluster } from '../../../src/roots/testing.js';
-import { RESULT_BUFFERS } from '../../../src/shard/protocol/index.js';
 
 const SIZES = [10_000, 30_000, 20_000, 200_000, 700_000, 1_048_570, 2_000_000, 2_097_100, 3_000_000];
 const KEYS = SIZES.map((bytes) => `key ${bytes}`);

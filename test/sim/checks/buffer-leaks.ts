@@ -2,8 +2,7 @@
  * Finds pooled buffers that are never given back. Nodes that have shut down gracefully must own none. A crash excuses all
  * buffers that are in use at that moment, because the nodes share one pool.
  */
-import { BUFFERS } from '../../../src/foundation/base/index.js';
-import { RESULT_BUFFERS } from '../../../src/shard/protocol/index.js';
+import { BUFFERS, RESULT_BUFFERS } from '../../../src/foundation/base/index.js';
 import { SafetyViolation } from './checkers.js';
 
 export class BufferLeaks {

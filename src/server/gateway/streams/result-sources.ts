@@ -5,6 +5,8 @@
  * Invariant: a source is dropped when its reader closes it or stops renewing it, or when it is evicted.
  */
 import {
+  LONG_RESULT_BYTES,
+  RESULT_BUFFERS,
   WRITE_GRACE_MS,
   type ByteWriter,
   type ClientMemory,
@@ -13,13 +15,7 @@ import {
   type NodeId,
 } from '../../../foundation/base/index.js';
 import { bytesOnlyHeldBy } from '../../../shard/store/index.js';
-import {
-  giveResult,
-  holdResult,
-  LONG_RESULT_BYTES,
-  putStreamHandle,
-  RESULT_BUFFERS,
-} from '../../../shard/protocol/index.js';
+import { giveResult, holdResult, putStreamHandle } from '../../../shard/protocol/index.js';
 import type { ResultSource, StreamOpener } from '../../../shard/kv/index.js';
 import type { Timers } from '../../../foundation/ports/index.js';
 

@@ -18,8 +18,14 @@
  * All sessions are copied when the snapshot starts, because they keep changing. The exceptions are a reply above
  * `LONG_RESULT_BYTES` and a long pop's elements, which never change. Their pieces are encoded when they are needed.
  */
-import { ByteWriter, concatBytes, copyBytes, type ByteReader } from '../../../foundation/base/index.js';
-import { LONG_RESULT_BYTES, putValue, SessionKind } from '../../protocol/index.js';
+import {
+  ByteWriter,
+  concatBytes,
+  copyBytes,
+  LONG_RESULT_BYTES,
+  type ByteReader,
+} from '../../../foundation/base/index.js';
+import { putValue, SessionKind } from '../../protocol/index.js';
 import { SessionState, SHORT_REPLY_BYTES_MAX, type Session } from './session.js';
 import type { Sessions } from './sessions.js';
 

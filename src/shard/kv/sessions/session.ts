@@ -1,8 +1,14 @@
 /** One session's record in a shard, with its stored replies. The table of sessions is in sessions.ts. */
-import { copyInto, EMPTY_BYTES, readU32, writeU32, type ByteWriter } from '../../../foundation/base/index.js';
+import {
+  copyInto,
+  EMPTY_BYTES,
+  LONG_RESULT_BYTES,
+  readU32,
+  writeU32,
+  type ByteWriter,
+} from '../../../foundation/base/index.js';
 import {
   keepResult,
-  LONG_RESULT_BYTES,
   RESULT_BYTES_MAX,
   SEQUENCE_MAX,
   SessionKind,

@@ -2,8 +2,6 @@
 import { expect, test } from 'vitest';
 import { ResidentGrowth } from '../../../../src/adapters/process/garbage-collection.js';
 
-const MIB = 1024 * 1024;
-
 test('a busy process releases memory only near its bound, and again only after it has grown', () => {
   const growth = new ResidentGrowth(400 * 2 ** 20);
   const sizesMib = [100, 299, 300, 310, 270, 299, 301, 316, 317];

@@ -1,15 +1,13 @@
 /** The ownership of the buffers of long results. Released buffers are overwritten. */
 import '../../../support/checked-buffers.js';
 import { expect, test } from 'vitest';
-import { ByteWriter } from '../../../../src/foundation/base/index.js';
+import { ByteWriter, LONG_RESULT_BYTES, RESULT_BUFFERS } from '../../../../src/foundation/base/index.js';
 import {
   giveResult,
   holdResult,
   keepResult,
-  LONG_RESULT_BYTES,
   releaseResult,
   reserveResult,
-  RESULT_BUFFERS,
 } from '../../../../src/shard/protocol/index.js';
 
 const BYTES = 3 * LONG_RESULT_BYTES;
