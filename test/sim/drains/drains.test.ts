@@ -181,7 +181,7 @@ test('the SDK waits for a large reply on a slow link', async () => {
         .then(() => world.sleep(bytes.length / BYTES_PER_MS))
         .then(() => handler.onMessage(bytes));
     };
-    return openPipeline(address, { ...handler, onMessage });
+    return openPipeline(address, { ...handler, borrowsMessages: false, onMessage });
   };
   await world.play(async () => {
     const client = await world.connect({ deadline: '30s' }, { transport });

@@ -62,6 +62,7 @@ describe('a near cache', () => {
         transport.openPipeline = (address, handler) =>
           openPipeline(address, {
             ...handler,
+            borrowsMessages: false,
             onMessage: (bytes) => void world.sleep(200).then(() => handler.onMessage(bytes)),
           });
         const rows = (await world.connect({}, { transport })).namespace('rows', { near: true });

@@ -6,8 +6,11 @@
  * A frame is `u8 kind | u32 length | payload`. The client first sends `pipeline`, `watch` or `shardMap` (with its
  * request), and then `message` frames. The server sends `opened`, then `message` frames, and finally `end` (a reason, a
  * space and a description) before it closes the stream.
+ *
+ * As over gRPC, a pipeline's messages are in pooled buffers in both directions, so the simulator checks their use.
  */
 import {
+  BUFFERS,
   ByteReader,
   ByteWriter,
   concatBytes,
@@ -50,6 +53,13 @@ function frame(kind: number, payload: Uint8Array): Uint8Array {
   return w.take();
 }
 
+/** Lends a message in a pooled buffer, which is overwritten as soon as nobody holds it. */
+function lend(payload: Uint8Array, handler: Pick<MessageStreamHandler, 'onMessage'>): void {
+  const message = BUFFERS.copy(payload);
+  handler.onMessage(message);
+  BUFFERS.give(message);
+}
+
 /** Reassembles frames one at a time, so that a side that pauses in between receives no more. */
 class Frames {
   private rest: Uint8Array = EMPTY_BYTES;
@@ -70,7 +80,9 @@ class Frames {
 
 /** A call as the node's handler sees it. */
 class ServerCall implements MessageStream, StreamHandler {
+  readonly pool = BUFFERS;
   private readonly frames = new Frames();
+  private lendsMessages = false;
   private handler: MessageStreamHandler | null = null;
   private readonly caller: FakeCaller;
   private paused = false;
@@ -141,8 +153,9 @@ class ServerCall implements MessageStream, StreamHandler {
     while (!this.paused && !this.over) {
       const next = this.frames.next();
       if (next === null) return;
-      if (next.kind === Kind.message) this.handler?.onMessage(next.payload);
-      else this.open(next.kind, next.payload);
+      if (next.kind !== Kind.message) this.open(next.kind, next.payload);
+      else if (this.lendsMessages && this.handler !== null) lend(next.payload, this.handler);
+      else this.handler?.onMessage(next.payload);
     }
   }
 
@@ -151,6 +164,7 @@ class ServerCall implements MessageStream, StreamHandler {
     this.handlers.logIn(this.caller, '', ({ rejection, cache }) => {
       if (rejection !== null) return this.end(rejection);
       this.stream.write(frame(Kind.opened, EMPTY_BYTES));
+      this.lendsMessages = kind === Kind.pipeline;
       if (kind === Kind.shardMap) this.handler = cache.watchShardMap(request, this);
       else this.handler = kind === Kind.pipeline ? cache.pipeline(this) : cache.watch(this);
     });
@@ -174,6 +188,7 @@ export function listenForCache(
 
 /** The SDK's port for one simulated client. */
 export class SimCacheTransport implements ClientTransport {
+  readonly pool = BUFFERS;
   private readonly open = new Set<ByteStream>();
 
   constructor(
@@ -214,6 +229,7 @@ export class SimCacheTransport implements ClientTransport {
 
   private call(address: string, kind: number, payload: Uint8Array, handler: ClientStreamHandler): ByteStream {
     const frames = new Frames();
+    const lendsMessages = kind === Kind.pipeline && handler.borrowsMessages === true;
     let ended = false;
     const end = (code: ErrorReason, message: string): void => {
       if (ended || !this.open.has(stream)) return;
@@ -228,6 +244,7 @@ export class SimCacheTransport implements ClientTransport {
           const next = frames.next();
           if (next === null) return;
           if (next.kind === Kind.opened) handler.onOpen();
+          else if (next.kind === Kind.message && lendsMessages) lend(next.payload, handler);
           else if (next.kind === Kind.message) handler.onMessage(next.payload);
           else {
             const [code, ...words] = decodeUtf8(next.payload).split(' ');
