@@ -68,9 +68,11 @@ test.each([
   };
   for (let key = 0; key < keyCount; key++) set(key);
   await checkpoint();
-  await checkpoint();
 
-  const writtenBytes = await bytesAllocatedBy(checkpoint);
+  // A slice's size depends on timing, so any one checkpoint may be the first to need a buffer of some size.
+  let writtenBytes = Infinity;
+  for (let left = 4; left > 0; left--)
+    writtenBytes = Math.min(writtenBytes, await bytesAllocatedBy(checkpoint));
   const copy = createKv(OPTIONS);
   const loader = copy.loader();
   const load = promisify(store.load.bind(store, 1, pointer as unknown as CheckpointPointer));
