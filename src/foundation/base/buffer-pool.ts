@@ -47,6 +47,9 @@ export class BufferPool {
   private pooledBytesMin = POOLED_BYTES_MIN;
   private checks: BufferChecks | null = null;
 
+  /** With two sizes for each doubling, at most a third of a buffer is unused. More sizes are reused less often. */
+  constructor(private readonly sizesPerDoubling = 2) {}
+
   /** Whether `take` would return a buffer that can be used again. */
   hasSize(count: number): boolean {
     return count >= this.pooledBytesMin && count <= POOLED_BYTES_MAX;
@@ -60,7 +63,7 @@ export class BufferPool {
   /** Returns at least `count` bytes. They may hold another client's data, so only what is written to them may be read. */
   take(count: number): Uint8Array {
     if (!this.hasSize(count)) return allocateBytes(count);
-    const size = sizeFor(count);
+    const size = this.sizeFor(count);
     let pooled = this.kept.get(size)?.pop();
     if (pooled === undefined) {
       pooled = { bytes: allocateBytes(size), holds: 0, givenAt: 0 };
@@ -125,6 +128,11 @@ export class BufferPool {
     this.pooledBytesMin = this.checks.pooledBytesMin ?? POOLED_BYTES_MIN;
   }
 
+  private sizeFor(count: number): number {
+    const step = Math.max(1, 2 ** (31 - Math.clz32(count - 1)) / this.sizesPerDoubling);
+    return Math.ceil(count / step) * step;
+  }
+
   private onReleased(buffer: ArrayBufferLike): void {
     this.ownedCount--;
     this.checks?.onReleased?.(buffer);
@@ -137,12 +145,6 @@ export class BufferPool {
       if ((kept[0]?.givenAt ?? Infinity) < (oldest[0]?.givenAt ?? Infinity)) oldest = kept;
     this.keptBytes -= (oldest.shift() as Pooled).bytes.length;
   }
-}
-
-/** The sizes are the powers of two and the midpoints between them, so at most a third of a buffer is unused. */
-function sizeFor(count: number): number {
-  const power = 2 ** (32 - Math.clz32(count - 1));
-  return count <= 0.75 * power ? 0.75 * power : power;
 }
 
 /** Shared by all nodes of the process. */

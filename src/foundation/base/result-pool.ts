@@ -31,5 +31,5 @@ class ResultBufferPool extends BufferPool {
   }
 }
 
-/** Shared by all nodes of the process. */
-export const RESULT_BUFFERS = new ResultBufferPool();
+/** Shared by all nodes of the process. Its sizes are close together, because a client is charged only for the result. */
+export const RESULT_BUFFERS = new ResultBufferPool(16);

@@ -119,18 +119,17 @@ async function slowEvictions(world: CacheWorld, key: string, forMs: number, wait
   await world.sleep(3000);
   interface Admission {
     readonly replica: { readonly group: number };
-    readonly host: { readonly clock: { monoMs(): number } };
-    readonly estimator: { readonly need: { readonly checksItself: boolean } };
+    readonly estimator: { readonly need: { readonly checksItself: boolean; readonly waitedMs: number } };
     admitAll(this: Admission): boolean;
-    decideOn(this: Admission, item: { sinceMs: number }): Decision;
+    decideOn(this: Admission): Decision;
   }
   const prototype = WriteAdmission.prototype as unknown as Admission;
   const [shard, endMs] = [world.shardOfKey(key), world.loop.now() + forMs];
   onTestFinished(() => void vi.restoreAllMocks());
   vi.spyOn(prototype, 'admitAll').mockReturnValue(false);
-  vi.spyOn(prototype, 'decideOn').mockImplementation(function (this: Admission, { sinceMs }) {
+  vi.spyOn(prototype, 'decideOn').mockImplementation(function (this: Admission) {
     if (this.replica.group !== shard || world.loop.now() >= endMs) return DECISIONS.fits;
-    if (this.host.clock.monoMs() - sinceMs < waitMs) return DECISIONS.evictions;
+    if (this.estimator.need.waitedMs < waitMs) return DECISIONS.evictions;
     return this.estimator.need.checksItself ? DECISIONS.scriptChecksItself : DECISIONS.tooSlow;
   });
 }

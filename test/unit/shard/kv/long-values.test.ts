@@ -1,9 +1,11 @@
 /** Long strings and results are processed in pieces. The tests count the bytes that each step copies and hashes. */
+import '../../../support/checked-buffers.js';
 import { afterEach, expect, test, vi } from 'vitest';
 
 import { ByteReader, copyBytes } from '../../../../src/foundation/base/index.js';
 import { countBits } from '../../../../src/shard/kv/commands/bitmaps.js';
 import { xxh3 } from '../../../../src/shard/kv/commands/xxh3.js';
+import { keepResult } from '../../../../src/shard/protocol/index.js';
 import { Digest } from '../../../../src/shard/store/table/hashing.js';
 import { checkRuleUsage } from '../../../sim/checks/rule-usage.js';
 import { evalCommand, scriptRunner } from '../../../support/script-engine.js';
@@ -40,7 +42,7 @@ function applyInSteps(d: KvDriver, ...commands: Uint8Array[]) {
   let result = new ByteReader(entry);
   const counts = { steps: 0, stepBytesMax: 0, hashedBytes: 0 };
   d.kv.apply(d.log.push(entry), 1, entry, {
-    onResult: (_, bytes, start, end) => void (result = new ByteReader(bytes, start, end)),
+    onResult: (_, bytes, start, end) => void (result = new ByteReader(keepResult(bytes, start, end))),
   });
   for (; ; d.kv.continueApply()) {
     const copied = copies.mock.calls.reduce((sum, [source]) => sum + source.length, 0);
