@@ -168,10 +168,13 @@ function evictionFor(need: Need, ledger: Ledger, outlook: Outlook): Reason | nul
   return lacksMemory(NO_NEED, ledger) ? 'overLimit' : null;
 }
 
-/** Whether the write can afford to wait for a larger budget, so that a valuable key stays. It must never fail for that. */
-export function maySpareKeys(need: Need, ledger: Ledger, outlook: Outlook): boolean {
-  const mayWait = need.bytes.max > 0 && need.waitedMs < EVICTION_DELAY_MS_MAX && need.line === 'hasRoom';
-  return mayWait && mayBudgetGrow(ledger, outlook) && !isBudgetReduced(ledger, outlook);
+/**
+ * Whether the write can afford to wait for a larger budget, so that a valuable key stays. It must not fail for that, unless
+ * the key `isOwn`, and evicting it would discard what the write adds to.
+ */
+export function maySpareKey(need: Need, ledger: Ledger, outlook: Outlook, isOwn: boolean): boolean {
+  const hasTime = isOwn || (need.waitedMs < EVICTION_DELAY_MS_MAX && need.line === 'hasRoom');
+  return need.bytes.max > 0 && hasTime && mayBudgetGrow(ledger, outlook) && !isBudgetReduced(ledger, outlook);
 }
 
 /** Whether making room would evict more than the slack for growth that may not happen. */

@@ -51,6 +51,11 @@ export class KeyClaims implements KeyWriteListener {
     return this.movers.length > 0;
   }
 
+  /** Whether the write that is being admitted may use this key. A batch that is admitted as a whole names no keys. */
+  mayBeWritten(hash: number): boolean {
+    return this.claims.length === this.admittedCount || this.latest.has(hash >>> 0);
+  }
+
   clear(): void {
     this.claims = [];
     this.movers = [];

@@ -14,7 +14,7 @@ import {
   type WriteBatch,
 } from '../../group/index.js';
 import type { ShortageRecord } from './admission-report.js';
-import { maySpareKeys } from './decide.js';
+import { maySpareKey } from './decide.js';
 import type { LedgerKeeper } from './ledger-keeper.js';
 import {
   bytesBeyondSlack,
@@ -190,9 +190,12 @@ export class VictimPicker implements CommandSink {
     const { lastCharge } = evictor;
     const isLarge =
       Math.min(surplusBytes, lastCharge) > LARGE_VICTIM_RATIO * (ledger.budget.bytesMax || Infinity);
-    if (!isLarge || !maySpareKeys(need, ledger, outlook)) return false;
+    if (!isLarge) return false;
+    const { hash } = victims.at(-1) as ItemRef;
+    const isOwn = this.keeper.reservations.claims.mayBeWritten(hash);
     // Any new value seems valuable, although it may never be used again.
-    if ((evictor.uses?.countOf((victims.at(-1) as ItemRef).hash | 0) ?? Infinity) <= 1) return false;
+    const isReused = (evictor.uses?.countOf(hash | 0) ?? Infinity) > 1;
+    if (!(isOwn || isReused) || !maySpareKey(need, ledger, outlook, isOwn)) return false;
     return evictor.marginalValue(ledger.nowMs, lastCharge, 0) > outlook.spareValue;
   }
 }
