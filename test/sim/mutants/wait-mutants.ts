@@ -30,8 +30,8 @@ export const WAIT_MUTANTS: readonly Mutant[] = [
     rule: 'a `prepare` does not pass a waiting write to one of its keys',
     arena: scenario('lockFollowsMemoryWaiter'),
     file: MEMORY_LINE,
-    find: 'bytes[start] !== Op.prepare || ',
-    replace: 'true || ',
+    find: 'if (bytes[start] !== Op.prepare) return false;',
+    replace: 'if (bytes.length > 0) return false;',
   },
   {
     name: 'aborted-memory-waiter-stays',
