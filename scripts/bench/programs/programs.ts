@@ -117,7 +117,8 @@ async function openSidekiq(
 
 /** Makes the calls that express-session makes for a request. One request in five changes its session. */
 async function openSessions(_: BenchContext, port: number): Promise<ProgramClient> {
-  const { RedisStore } = requireLibrary('connect-redis') as {
+  // The package exports nothing to `require`, and `import` finds it by name only from test/libraries.
+  const { RedisStore } = requireLibrary('./node_modules/connect-redis/dist/connect-redis.js') as {
     RedisStore: new (
       options: object,
     ) => Record<'get' | 'set' | 'touch', (...args: unknown[]) => Promise<unknown>>;
