@@ -8,6 +8,9 @@ import { bytesAllocatedBy, connectTo } from '../../support/allocations.js';
 const VALUE_BYTES = 200_000;
 const KEYS = 48;
 const DEPTH = 8;
+/** Three nodes allocate more during their first overwrites, and afterwards in bursts, which a short count misjudges. */
+const WARM_OVERWRITES = 14;
+const COUNTED_OVERWRITES = 40;
 const VALUE = `$${VALUE_BYTES}\r\n${'<li>item</li>'.repeat(VALUE_BYTES).slice(0, VALUE_BYTES)}\r\n`;
 const PIPELINES = Array.from({ length: KEYS / DEPTH }, (_, i) =>
   Buffer.from(
@@ -28,8 +31,9 @@ test.each([1, 3])(
     const overwrite = async (times: number): Promise<void> => {
       for (let i = 0; i < times; i++) for (const sets of PIPELINES) await ask(sets, DEPTH * '+OK\r\n'.length);
     };
-    await overwrite(4);
-    const bytes = await bytesAllocatedBy(() => overwrite(10));
-    expect(bytes / (nodes * 10 * KEYS * VALUE_BYTES)).toBeLessThan(0.25);
+    await overwrite(WARM_OVERWRITES);
+    const bytes = await bytesAllocatedBy(() => overwrite(COUNTED_OVERWRITES));
+    expect(bytes / (nodes * COUNTED_OVERWRITES * KEYS * VALUE_BYTES)).toBeLessThan(0.25);
   },
+  180_000,
 );
