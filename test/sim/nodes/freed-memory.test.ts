@@ -2,9 +2,12 @@
 import { expect, test } from 'vitest';
 import { SHARED_ARENAS } from '../../../src/shard/store/table/arenas.js';
 import { LargeBuffer } from '../../../src/shard/store/table/large-buffers.js';
+import { moveAllTables } from '../../support/table-memory.js';
 import { PlainWorld } from '../worlds/plain-world.js';
 
 test('a node whose shards are quiesced still zeroes freed memory, and gives it back', () => {
+  // The worker's earlier files leave gaps, and arenas that wait for a pin which will never be released.
+  moveAllTables();
   const world = new PlainWorld(1, 1);
   world.run(20_000);
   const length = 20 << 20;
