@@ -1,5 +1,6 @@
 /** The commands of the memory run's phases (docs/internals/testing.md#the-memory-run). They depend only on the seed. */
 import type { Prng } from '../../src/foundation/base/index.js';
+import { EMPTY_STREAM_BYTES } from '../../src/shard/kv/commands/stream-arguments.js';
 
 export type Command = readonly (string | number)[];
 
@@ -75,6 +76,11 @@ export class Batch {
    */
   get chargeRatioMax(): number {
     return this.isString ? 2 : this.kind === 'zset' ? 5 : 3;
+  }
+
+  /** An upper bound on what a command is charged for a new key, whatever its arguments. A stream is never packed. */
+  get keyChargeMax(): number {
+    return this.kind === 'stream' ? EMPTY_STREAM_BYTES : 0;
   }
 
   describe(): string {

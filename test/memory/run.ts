@@ -160,7 +160,10 @@ export class MemoryRun {
     for (const round of this.roundsOf(commands)) {
       const words = round.flat();
       const bytes = bytesOf(words);
-      const costBytes = batch.chargeRatioMax * bytes + ARGUMENT_OVERHEAD_BYTES * words.length;
+      const costBytes =
+        batch.chargeRatioMax * bytes +
+        ARGUMENT_OVERHEAD_BYTES * words.length +
+        batch.keyChargeMax * round.length;
       if (roomBytes < costBytes) roomBytes = FULL_RATIO * this.usableBytes - (await this.dataBytes());
       if (roomBytes < costBytes) return;
       await this.send(round).catch(async (error: unknown) => {
