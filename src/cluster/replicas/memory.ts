@@ -14,6 +14,7 @@
 import { META_GROUP, type MetricsRegistry, type MonoMs, type NodeId } from '../../foundation/base/index.js';
 import type { MemoryReport } from '../../replication/codec/index.js';
 import {
+  chargeBytesMax,
   evenShareOf,
   MemoryAllocator,
   needsMemory,
@@ -191,10 +192,19 @@ export class Memory {
     this.allocator.waitForReports();
   }
 
+  /** Until a shard has a budget, it may take an even part of the memory that is free. */
+  private firstBytesMaxOf(kv: Kv): number {
+    if (kv.budget.version > 0) return Infinity;
+    let freeBytes = chargeBytesMax(this.dividedLimits) || Infinity;
+    for (const replica of this.deps.host.shards()) freeBytes -= replica.kv.charge;
+    return kv.charge + freeBytes / Math.max(1, this.shardCount);
+  }
+
   private setLimits({ admission, group, kv }: ShardReplica): void {
     admission.outlook = {
       ...admission.outlook,
       leaseLimit: this.leaseLimit,
+      firstBytesMax: this.firstBytesMaxOf(kv),
       possibleBudget: () => possibleBudgetOf(this.situation, this.shardCount, this.settings.evictionPolicy),
     };
     kv.keepsKeys = () =>

@@ -15,6 +15,7 @@
 import type { ErrorReason } from '../../../foundation/base/index.js';
 import { isLargestBudget } from '../../../shard/store/index.js';
 import {
+  awaitsFirstBudget,
   bytesBeyondSlack,
   bytesToFree,
   canEvictEnough,
@@ -91,6 +92,8 @@ const OUTCOMES = {
   trialAfterEntry: 'wait',
   /** The node has memory for a larger budget, or a slot migration has reduced the budget for a while. */
   largerBudget: 'wait',
+  /** A new shard has filled its part of the node before the coordinator has divided the memory. */
+  firstBudget: 'wait',
   /** The shard could evict, but its node has unused memory. */
   unusedMemory: 'wait',
   /** That memory hasn't come, so the next attempt evicts after all. */
@@ -229,6 +232,11 @@ function ifLargerThanBudget(need: Need, ledger: Ledger, outlook: Outlook): Reaso
 /** Returns null if only a larger budget would make room. */
 function withThisBudget(need: Need, ledger: Ledger, outlook: Outlook): Reason | null {
   const { isSettled } = ledger;
+  if (awaitsFirstBudget(ledger)) {
+    const exemption = exemptionOf(need, ledger);
+    if (exemption !== null || need.line !== 'hasRoom') return exemption ?? 'tooSlow';
+    return need.waitedMs < LONG_WAIT_MS ? 'firstBudget' : 'shareFull';
+  }
   if (fitsBudget(need, ledger)) {
     const isBlocked = isBlockedByCheckpoint(need.bytes.max + need.bytes.reused, ledger);
     if (isSettled && !isBlocked) return 'fits';

@@ -53,6 +53,7 @@ export class LedgerKeeper {
       proposedBudget !== null && proposedBudget.version > budget.version ? proposedBudget : budget;
     ledger.nowMs = this.host.clock.monoMs();
     ledger.budget = budget;
+    ledger.firstBytesMax = budget.version === 0 ? this.outlook.firstBytesMax : Infinity;
     ledger.bytes.held = kv.charge;
     ledger.items.held = kv.itemCount;
     ledger.bytes.limit = Math.min(shardBytesMax(budget), shardBytesMax(latest));

@@ -39,6 +39,8 @@ export class Ledger {
   readonly items = new Account();
   /** The applied budget. */
   budget: Budget = { version: 0, bytesMax: 0, itemsMax: 0 };
+  /** See `NodeOutlook.firstBytesMax`. It is Infinity once the shard has a budget. */
+  firstBytesMax = Infinity;
   /** The budget that the shard shrinks into before it is proposed (`WriteAdmission.prepareBudget`). */
   nextBudget: Budget | null = null;
   /** The last budget version under which a write has waited in vain for a larger one. Later writes don't wait. */
@@ -75,6 +77,11 @@ export class Ledger {
 /** What the shard will hold once the entries in flight are applied, with `more` added. */
 export function projected({ held, reserved, freed }: Account, more: number): number {
   return held + reserved - freed + more;
+}
+
+/** Whether a shard without a budget has taken its part of the node's memory. */
+export function awaitsFirstBudget({ bytes, firstBytesMax }: Ledger): boolean {
+  return projected(bytes, 0) >= firstBytesMax;
 }
 
 /** How far that is over the budget, or 0. */

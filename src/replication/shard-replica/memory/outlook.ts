@@ -29,6 +29,8 @@ export interface Outlook {
 export interface NodeOutlook extends Outlook {
   /** How many leases the shard accepts (shard/kv/state/leases.ts). Null means any number. */
   readonly leaseLimit: LeaseAmount | null;
+  /** How large the shard may become until the coordinator has given it a budget. */
+  readonly firstBytesMax: number;
   /** Looks at all of the node's shards, so it is called only for a write that is larger than the whole budget. */
   readonly possibleBudget: () => PossibleBudget | null;
 }
@@ -40,5 +42,6 @@ export const NO_OUTLOOK: NodeOutlook = {
   isLoading: false,
   reducedUntilMs: -Infinity,
   leaseLimit: null,
+  firstBytesMax: Infinity,
   possibleBudget: () => null,
 };

@@ -40,6 +40,7 @@ import { decide, DECISIONS, isFull, SHORT_WAIT_MS, type Decision, type Reason } 
 import { EntryLimits } from './entry-limits.js';
 import { LedgerKeeper } from './ledger-keeper.js';
 import {
+  awaitsFirstBudget,
   canEvictEnough,
   fitsBudget,
   hasCeiling,
@@ -71,6 +72,14 @@ const UNCHECKED_BYTES_MAX = 3 * 1024 ** 3;
 const SLOWDOWN_MS_MAX = SHORT_WAIT_MS / 2;
 /** The maximum number of eviction-only entries that one call of `admit` returns. */
 const BARE_EVICTIONS_MAX = 4;
+
+/** No event announces the end of these waits. */
+const POLLED_WAITS: readonly (Reason | 'slowdown' | null)[] = [
+  'checkpoint',
+  'ceiling',
+  'slowdown',
+  'firstBudget',
+];
 
 export class WriteAdmission implements Admission {
   /** Whether `admit` should be called again, to retry waiting writes or to evict. */
@@ -169,9 +178,7 @@ export class WriteAdmission implements Admission {
       first === undefined
         ? keeper.reservations.evictionsInFlight === 0 && this.picker.mustShrink
         : this.host.clock.monoMs() - first.sinceMs >= SHORT_WAIT_MS;
-    // No event announces the end of these waits.
-    if (mustRetry || waitsFor === 'checkpoint' || waitsFor === 'ceiling' || waitsFor === 'slowdown')
-      this.wake();
+    if (mustRetry || POLLED_WAITS.includes(waitsFor)) this.wake();
   }
 
   admit(batches: readonly WriteBatch[], stampMs: number): readonly WriteBatch[] {
@@ -360,7 +367,7 @@ export class WriteAdmission implements Admission {
     ) {
       return false;
     }
-    if (!ledger.isSettled || !fitsBudget(need, ledger)) return false;
+    if (!ledger.isSettled || !fitsBudget(need, ledger) || awaitsFirstBudget(ledger)) return false;
     if (isBlockedByCheckpoint(need.bytes.max, ledger) || !isBelowCeiling(need.bytes.max, ledger))
       return false;
     keeper.reservations.addBatch(reservation, need, estimator.counts.writes, estimator.counts.moves);
@@ -461,7 +468,7 @@ export class WriteAdmission implements Admission {
 
 function isUnlimited(ledger: Ledger): boolean {
   const { bytesMax, itemsMax } = ledger.budget;
-  const isSmall = ledger.bytes.held < UNCHECKED_BYTES_MAX;
+  const isSmall = ledger.bytes.held < UNCHECKED_BYTES_MAX && ledger.firstBytesMax === Infinity;
   return bytesMax === 0 && itemsMax === 0 && isSmall && !hasCeiling(ledger) && !isOverNextBudget(ledger);
 }
 

@@ -50,6 +50,10 @@ const huge = (bytesMax: number, obtainableBytes: number): Change => ({
   needBytes: { max: 2 * BUDGET },
   need: { possibleBudget: { bytesMax, itemsMax: 0, obtainableBytes } },
 });
+const newShard = (firstBytesMax: number): Change => ({
+  ledger: { budget: { version: 0, bytesMax: 0, itemsMax: 0 }, firstBytesMax },
+  bytes: { limit: SHARD_BYTES_MAX },
+});
 const largest: Change = {
   ledger: { budget: { version: 1, bytesMax: 0, itemsMax: 0 } },
   bytes: { held: SHARD_BYTES_MAX, limit: SHARD_BYTES_MAX },
@@ -138,6 +142,16 @@ const ROWS: readonly (readonly [string, readonly Change[], Reason, string, 'asks
   ['a trial run is exact', [room, { need: { basis: 'exact' } }], 'fits', 'admit'],
   ['a write has come between', [room, writeAhead, { need: { basis: 'exact' } }], 'trialRun', 'wait'],
   ['a trial run is outdated', [room, { need: { basis: 'outdated' } }], 'trialRun', 'wait'],
+
+  ['a shard without a budget has room', [newShard(BUDGET + 1)], 'fits', 'admit'],
+  ['it has taken its part of the node', [newShard(BUDGET)], 'firstBudget', 'wait'],
+  ['the same for an overwrite', [newShard(BUDGET), overwrite], 'overwrite', 'admit'],
+  [
+    'its budget does not come',
+    [newShard(BUDGET), waited(LONG_WAIT_MS)],
+    'shareFull',
+    'MEMORY_SHARE_EXCEEDED',
+  ],
 
   ['other shards can free memory', [freeable], 'largerBudget', 'wait', 'asks'],
   ['the same in a cache', [cache, freeable], 'makesRoom', 'evict'],
