@@ -60,11 +60,16 @@ const IMPORTS = {
 };
 
 /** npm packages outside adapters/: who may use which. */
-const PACKAGES = { 'foundation/settings': ['zod', 'yaml'], 'server/api': ['zod'], cli: ['commander'] };
+const PACKAGES = {
+  'foundation/base': ['lz4js'],
+  'foundation/settings': ['zod', 'yaml'],
+  'server/api': ['zod'],
+  cli: ['commander'],
+};
 
 /** Entries besides a module's index.ts: parts that the SDK or a command's help uses, and that must not bring the rest along. */
 const SECOND_ENTRIES =
-  '^src/(foundation/base/(addresses|errors|protobuf|text-files|units)|shard/kv/acl|adapters/(disk/backup|certificates|control|platform|sdk|tar)|foundation/settings/(flags|rules))/index\\.ts$';
+  '^src/(foundation/base/(addresses|compression|errors|protobuf|text-files|units)|shard/kv/acl|adapters/(disk/backup|certificates|control|platform|sdk|tar)|foundation/settings/(flags|rules))/index\\.ts$';
 
 /** What the front ends may know of the gateway. It has no way to group keys by shard, or to wait for a key. */
 const GATEWAY_PORT = '^src/server/gateway/port\\.ts$';

@@ -71,7 +71,7 @@ import {
   type LoadedSettings,
   type NodeSettings,
 } from '../foundation/settings/index.js';
-import { SHARED_ARENAS } from '../shard/store/index.js';
+import { PLAIN_BLOCKS, SHARED_ARENAS } from '../shard/store/index.js';
 import {
   createAuthenticator,
   createNodePorts,
@@ -158,6 +158,7 @@ function runNode(
   const supervised = typeof parent === 'boolean' ? null : parent;
   const plan = memoryPlan(settings.memory.max);
   BUFFERS.keptBytesMax = plan.poolBytesMax;
+  PLAIN_BLOCKS.bytesMax = plan.plainBlocksBytesMax;
   if (plan.keepsYoungGenerationSmall) keepYoungGenerationSmall();
   if (plan.collectsOldGenerationRarely) collectOldGenerationRarely();
   if (plan.keepsYoungGenerationSmall && settings.memory.max !== 'auto')

@@ -4,7 +4,7 @@
  */
 import { createRequire } from 'node:module';
 import { Worker } from 'node:worker_threads';
-import { blockBytesMax, HASH_TABLE_SIZE } from './lz4-block.js';
+import { blockBytesMax, HASH_TABLE_SIZE } from '../../foundation/base/compression/index.js';
 
 const IDLE_MS = 5000;
 const MEMORY_STEP_BYTES = 1024 * 1024;

@@ -10,7 +10,12 @@
  */
 import { EMPTY_BYTES, Scratch } from '../../foundation/base/index.js';
 import { REUSED_RESULT_BYTES_MAX, type Compressor } from '../../foundation/ports/index.js';
-import { blockBytesMax, compressBlock, decompressBlock, isWorthCompressing } from './lz4-block.js';
+import {
+  blockBytesMax,
+  compressBlock,
+  decompressBlock,
+  isWorthCompressing,
+} from '../../foundation/base/compression/index.js';
 import { Lz4Thread } from './lz4-thread.js';
 
 const MAGIC = 0x184d2204;

@@ -62,6 +62,11 @@ const RARE_COLLECTIONS_FROM_BYTES = 2048 * MIB;
 
 const POOL_BYTES_MAX = 64 * MIB;
 
+/** The cache of decompressed blocks takes this fraction of `memory.max`, which is part of the 15% beyond it. */
+const PLAIN_BLOCKS_RATIO = 1 / 32;
+const PLAIN_BLOCKS_BYTES_MIN = 2 * MIB;
+const PLAIN_BLOCKS_BYTES_MAX = 256 * MIB;
+
 /** The minimum size of a change feed. A smaller feed would not keep changes for a useful time. */
 const FEED_BYTES_MIN = 4 * 1024;
 
@@ -79,6 +84,8 @@ export interface MemoryPlan {
   readonly clientBytesMax: number;
   /** The total for buffers that wait to be used again (foundation/base/buffer-pool.ts). */
   readonly poolBytesMax: number;
+  /** The total for the decompressed blocks of hot strings (shard/store/strings/plain-blocks.ts). */
+  readonly plainBlocksBytesMax: number;
   /** Whether V8's young generation is kept small, which costs CPU time. */
   readonly keepsYoungGenerationSmall: boolean;
   /** Whether V8's old generation may grow more between collections, which saves CPU time. */
@@ -101,6 +108,7 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
       inputBytesMax: INPUT_BYTES_MAX,
       clientBytesMax: Infinity,
       poolBytesMax: POOL_BYTES_MAX,
+      plainBlocksBytesMax: PLAIN_BLOCKS_BYTES_MAX,
       keepsYoungGenerationSmall: false,
       collectsOldGenerationRarely: true,
       compressesInBackground: true,
@@ -116,6 +124,11 @@ export function memoryPlan(memoryMax: number | 'auto'): MemoryPlan {
     inputBytesMax: Math.min(INPUT_BYTES_MAX, Math.floor(divided / 8)),
     clientBytesMax: Math.floor(divided / 2),
     poolBytesMax: Math.min(POOL_BYTES_MAX, Math.floor(divided / 6)),
+    plainBlocksBytesMax: between(
+      PLAIN_BLOCKS_BYTES_MIN,
+      Math.floor(memoryMax * PLAIN_BLOCKS_RATIO),
+      PLAIN_BLOCKS_BYTES_MAX,
+    ),
     keepsYoungGenerationSmall: isTight,
     collectsOldGenerationRarely: memoryMax >= RARE_COLLECTIONS_FROM_BYTES,
     compressesInBackground: !isTight,

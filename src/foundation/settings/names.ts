@@ -299,6 +299,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'internal.checkpointEntries': tuning('integer', 'COUNT', 'log entries that make a checkpoint due'),
   'internal.feedEventsMax': tuning('integer', 'COUNT', 'changes in a change feed'),
   'internal.inflightBytesMax': tuning('integer', 'BYTES', 'memory for unanswered commands'),
+  'internal.compressedBytesMin': tuning('integer', 'BYTES', 'shortest string that is compressed'),
   'internal.ballastBytes': tuning('integer', 'BYTES', 'size of the ballast file'),
   'internal.memoryLimitBytes': tuning('integer', 'BYTES', "stand-in for the container's memory limit"),
   'internal.waitForQuorum': tuning(

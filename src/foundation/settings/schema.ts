@@ -349,6 +349,8 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(KIB)
         .default(64 * MIB),
+      /** Shorter strings aren't compressed. */
+      compressedBytesMin: z.int().min(16).default(KIB),
       /** The size of the ballast file, which is deleted to free space when the disk is full. */
       ballastBytes: z
         .int()

@@ -94,6 +94,8 @@ export class ClientQueue {
   ordered = 0;
   /** The number of pending writes. The table of pending commands maintains it. */
   writes = 0;
+  /** The requests that aren't pending yet, because they wait for compression (compression/compressor.ts). */
+  compressingCount = 0;
   /** The highest `HeldRequest.sequence` of any request that has its result. */
   lastRepliedSequence = 0;
   /** The shard that ran the request whose result is being delivered. A transaction has `SEVERAL_SHARDS`. */

@@ -17,6 +17,7 @@ import { Dispatcher, type DispatcherDeps } from './routing/dispatcher.js';
 import { SessionGrants } from './sessions/sessions.js';
 import type { ResultSources } from './streams/result-sources.js';
 import { ResultStreams } from './streams/result-streams.js';
+import type { CompressionPolicy } from './compression/compress-request.js';
 
 export interface CreateGatewayDeps extends Omit<
   DispatcherDeps,
@@ -48,6 +49,7 @@ export interface CreateGatewayDeps extends Omit<
   readonly isShuttingDown: () => boolean;
   /** Returns the group's known leader, or 0. */
   readonly leaderOf: (group: GroupId) => NodeId;
+  readonly mayCompressKey: CompressionPolicy['allows'];
 }
 
 export interface GatewayParts {
@@ -99,6 +101,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     waiters: new Waiters({ bus, directory, timers, bootNumber, metrics }),
     limits,
     onMapChange: (listener) => directory.onChange(listener),
+    compression: { bytesMin: settings.internal.compressedBytesMin, allows: deps.mayCompressKey },
   });
   const announcer = new BusyAnnouncer({
     busy: dispatcher.busy,
@@ -108,7 +111,16 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     waitingTransactions: () => dispatcher.coordinator.waitingFor(dispatcher.busy),
   });
   const memory = watchClientMemory(deps);
-  const services = [announcer, dispatcher.strandedPops, dispatcher.transactions, waitQueues, streams, memory];
+  const compressor = { poll: (): void => undefined, stop: (): void => gateway.compressor.stop() };
+  const services = [
+    compressor,
+    announcer,
+    dispatcher.strandedPops,
+    dispatcher.transactions,
+    waitQueues,
+    streams,
+    memory,
+  ];
   return { gateway, dispatcher, forwardServer, relays, streams, sessions, services };
 }
 

@@ -1,5 +1,5 @@
 /**
- * The gateway takes every client request on this node, and decides how it runs:
+ * The gateway takes every client request on this node, compresses its large strings (compression/), and decides how it runs:
  *
  *   it may block                      blocking/blocked-command.ts, which repeats it until a key is ready
  *   its keys are in one shard         routing/dispatcher.ts, which sends it to the shard's leader
@@ -35,15 +35,19 @@ import {
   type WindowLimits,
 } from './replies/window.js';
 import { ConnectionSessions, type ConnectionSessionsDeps } from './sessions/connection-sessions.js';
+import type { CompressionPolicy } from './compression/compress-request.js';
+import { RequestCompressor } from './compression/compressor.js';
 
 export interface GatewayDeps extends BlockingDeps, ConnectionSessionsDeps {
   /** Calls the listener whenever the map may have changed. */
   readonly onMapChange: (listener: () => void) => void;
+  readonly compression: CompressionPolicy;
 }
 
 export class Gateway implements CommandGateway {
   readonly gathering: Gathering;
   readonly connections: ConnectionSessions;
+  readonly compressor: RequestCompressor;
   private readonly blocked: BlockedCommands;
   private readonly windows: WindowDeps;
 
@@ -52,22 +56,30 @@ export class Gateway implements CommandGateway {
     this.windows = { streams, memory, map, clock, timers, gateway: this };
     this.gathering = new Gathering(memory);
     this.connections = new ConnectionSessions(deps);
+    this.compressor = new RequestCompressor(deps.compression, timers, (client, request) =>
+      this.run(client, request),
+    );
     this.blocked = new BlockedCommands(deps);
     deps.onMapChange(() => this.blocked.followMap());
   }
 
   submit(client: GatewayClient, request: Request): void {
-    const { dispatcher } = this.deps;
     assert(client.queue.blocking === null, 'a request was submitted behind a blocking command');
-    if (request.mayBlock) this.blocked.start(client, request);
-    else if (request.target === 'keys') dispatcher.submitTransaction(client, request);
-    else dispatcher.submit(client, request);
+    this.compressor.submit(client, request);
     // The request is reused, and must not keep a large buffer in memory until then.
     request.bytes = EMPTY_BYTES;
   }
 
+  private run(client: GatewayClient, request: Request): void {
+    const { dispatcher } = this.deps;
+    if (request.mayBlock) this.blocked.start(client, request);
+    else if (request.target === 'keys') dispatcher.submitTransaction(client, request);
+    else dispatcher.submit(client, request);
+  }
+
   forget(client: GatewayClient): void {
     const { queue } = client;
+    this.compressor.flush(queue);
     if (queue.blocking instanceof BlockedCommand) queue.blocking.close();
     this.deps.dispatcher.forget(client);
   }
@@ -77,7 +89,7 @@ export class Gateway implements CommandGateway {
   }
 
   get hasRoom(): boolean {
-    return this.deps.dispatcher.hasRoom;
+    return this.deps.dispatcher.hasRoom && this.compressor.hasRoom;
   }
 
   get hasRoomForSmall(): boolean {
@@ -86,6 +98,7 @@ export class Gateway implements CommandGateway {
 
   onRoom(listener: () => void): void {
     this.deps.dispatcher.onRoom(listener);
+    this.compressor.onRoom(listener);
   }
 
   orderedWindow<Long extends SliceEncoder>(

@@ -100,6 +100,10 @@ export class Request {
   isRepeat = false;
   /** Set for one of a scan's queries. It is exempt from `GatewayClient.keepsOrder`, so that they can run in parallel. */
   isQuery = false;
+  /** Set if its values must not be compressed, because their stored sizes could reveal a secret. */
+  staysPlain = false;
+  /** For a request that has waited in the gateway: what `GatewayClient.keepsOrder` was when it was submitted. */
+  keptOrder: boolean | null = null;
 
   /** Creates a request with token 0. */
   static of(bytes: Uint8Array, deadline: MonoMs): Request {
@@ -115,8 +119,14 @@ export class Request {
     this.deadline = this.deadlineMax = deadline;
     this.target = 'keys';
     this.flags = this.commandNumber = this.waitedMs = this.renewalMs = 0;
-    this.slots = this.span = this.home = null;
-    this.mayBlock = this.hasInputEnded = this.isGiven = this.isRepeat = this.isQuery = false;
+    this.slots = this.span = this.home = this.keptOrder = null;
+    this.mayBlock =
+      this.hasInputEnded =
+      this.isGiven =
+      this.isRepeat =
+      this.isQuery =
+      this.staysPlain =
+        false;
     return this;
   }
 

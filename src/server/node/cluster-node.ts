@@ -5,6 +5,7 @@
  * that is created after it through a callback.
  */
 import {
+  CLUSTER_VERSION_8,
   knowsVersion,
   META_GROUP,
   UnknownVersionError,
@@ -255,6 +256,7 @@ export class ClusterNode {
       canReach: (witness, node) => view.reachability.canReach(witness, node),
       ownershipOf: (shard) => ownershipOf(view.state, shardWithId(view.state, shard) as MetaShard),
       readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
+      mayCompressKey: () => view.state.clusterVersion >= CLUSTER_VERSION_8,
       isRestoring: () => this.admin.isRestoring(),
       isShuttingDown: () => this.shutdown.isInProgress,
       whyLoading: (shard) => loadingNodes.whyWaiting(shard),

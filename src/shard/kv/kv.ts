@@ -105,6 +105,7 @@ import { RequestClock } from './state/request-clock.js';
 import { watchRetainedValues, type RetentionCheck } from './state/retained-values.js';
 import { countScripts } from './transactions/transaction.js';
 import type { ShardTransactions } from './state/shard-transactions.js';
+import { CompressedWrites } from './requests/compressed-writes.js';
 
 /** How long a retry is expected to store as much as the attempt that didn't fit. */
 const REJECTED_RESULT_MS = 10_000;
@@ -152,6 +153,7 @@ class ShardKv implements Kv, LocalState {
   private readonly sliceSteps: number;
   /** The process's `defragDebt` when the last entry began. */
   private debtBefore = 0;
+  private compressedWrites: CompressedWrites | null = null;
   private readonly mayPause: boolean;
   private readonly skippedIn: KvOptions['skippedIn'];
   private entry: RunningEntry | null = null;
@@ -795,6 +797,20 @@ class ShardKv implements Kv, LocalState {
 
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
     return this.state.valueLengthOf(database, bytes, start, end);
+  }
+
+  decompressedLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
+    const { state } = this;
+    const stored = state.decompressedLengthOf(database, bytes, start, end);
+    return Math.max(stored, this.compressedWrites?.plainLengthOf(state.lookupHash, state.timestampMs) ?? 0);
+  }
+
+  onCompressedWrite(bytes: Uint8Array, start: number, end: number, plainLength: number): void {
+    (this.compressedWrites ??= new CompressedWrites()).add(
+      this.hash(bytes, start, end),
+      plainLength,
+      this.state.timestampMs,
+    );
   }
 
   rejectedResultBytesOf(bytes: Uint8Array, start: number, end: number): number {

@@ -4,14 +4,14 @@
  *
  * Nothing here charges the work budget or throws, so a command may do this work after it has changed something.
  */
-import type { ByteWriter } from '../../foundation/base/index.js';
+import { copyBytes, type ByteWriter } from '../../foundation/base/index.js';
 import {
   COPIED_RESULT_BYTES_MAX,
   largerResultBuffer,
   moveResult,
   RESULT_BYTES_MAX,
 } from '../protocol/index.js';
-import { PIECE_BYTES } from '../store/index.js';
+import { copyPlain, PIECE_BYTES, type StoredString } from '../store/index.js';
 import { stepsForBytes, type Pausable, type WorkBudget } from '../compute/index.js';
 
 /**
@@ -60,14 +60,32 @@ export function* appendInPieces(work: WorkBudget, w: ByteWriter, source: Uint8Ar
 }
 
 /**
- * Like `appendInPieces`, if `source` is nearly all of a request's result. Its buffer gets no headroom. The C library may zero
- * the unused part of a buffer, which would then take memory without counting toward the node's memory for clients.
+ * Appends the bytes `[from, to)` of a stored string. If they are nearly all of a request's result (`isOnlyValue`), its buffer
+ * gets no headroom. The C library may zero the unused part of a buffer, which would then take memory without counting toward
+ * the node's memory for clients.
  */
-export function* appendOnlyValue(work: WorkBudget, w: ByteWriter, source: Uint8Array): Pausable<void> {
-  w.reserve(source.length);
-  // The length grows only at the end, so that `needsRoom` stays false during the pauses.
-  yield* copyInPieces(work, w.buffer, w.length, source);
-  w.length += source.length;
+export function appendLongValue(
+  work: WorkBudget,
+  w: ByteWriter,
+  { type, version, valueBytes, valueStart, valueEnd }: StoredString,
+  [from, to]: readonly [number, number],
+  isOnlyValue: boolean,
+): Pausable<void> {
+  // A long string may be short once it is compressed, and then isn't pinned.
+  const isPinned = valueEnd - valueStart > LONG_VALUE_BYTES;
+  const bytes = isPinned
+    ? valueBytes.subarray(valueStart, valueEnd)
+    : copyBytes(valueBytes, valueStart, valueEnd);
+  const item = { type, version, valueBytes: bytes, valueStart: 0, valueEnd: bytes.length };
+  return (function* (): Pausable<void> {
+    if (!isOnlyValue && needsRoom(w, to - from)) yield* makeRoom(work, w, to - from);
+    w.reserve(to - from);
+    // The length grows only at the end, so that `needsRoom` stays false during the pauses.
+    yield* forEachPiece(work, from, to, (start, end) =>
+      copyPlain(w.buffer, w.length + start - from, item, start, end),
+    );
+    w.length += to - from;
+  })();
 }
 
 /** Whether a long result could outgrow its buffer within one slice, once it has `count` more bytes. */

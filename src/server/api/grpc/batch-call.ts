@@ -89,7 +89,7 @@ export class BatchCall extends UnaryCall<BatchMethod> {
   }
 
   get pendingCount(): number {
-    return this.queue.total;
+    return this.queue.total + this.queue.compressingCount;
   }
 
   start(bytes: Uint8Array, callMs: number): void {

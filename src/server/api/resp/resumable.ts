@@ -142,7 +142,8 @@ export class Resumable {
   onDisconnected(): void {
     this.cancelRenewal?.();
     // A pending transaction may yet go to a shard that the session hasn't used.
-    if (this.session !== null && this.queue.total === 0) this.deps.gateway.connections.onLeft(this.session);
+    if (this.session !== null && this.queue.total + this.queue.compressingCount === 0)
+      this.deps.gateway.connections.onLeft(this.session);
   }
 
   // The SESSION commands. Those that return false were sent at the wrong time.

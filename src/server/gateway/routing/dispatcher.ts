@@ -463,7 +463,8 @@ export class Dispatcher implements ShardDispatcher, CommandSink {
     const sequence = rerouted === null ? ++this.lastSequence : rerouted.sequence;
     const pendingIndex = table.add(client, request, shard, flagsOf(request), sequence);
     if (rerouted !== null) table.mark(pendingIndex, rerouted.marks);
-    else if (client.keepsOrder === true && !request.isQuery) table.mark(pendingIndex, Mark.inOrder);
+    else if ((request.keptOrder ?? client.keepsOrder) === true && !request.isQuery)
+      table.mark(pendingIndex, Mark.inOrder);
     if (span !== null)
       spans?.add(
         table.handleOf(pendingIndex),

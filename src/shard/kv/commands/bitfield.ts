@@ -114,13 +114,13 @@ function runBitfield(c: CommandContext): RemainingWork {
   if (writtenTo > 0 && !c.request.isWrite) reject('ERR BITFIELD_RO only supports the GET subcommand');
   if (writtenTo > c.grownBytesMax) rejectOverLimit(BAD_BIT_OFFSET);
   const exists = c.findString(1);
-  const value = exists ? c.foundValue : EMPTY_BYTES;
-  if (writtenTo === 0) return void runActions(c, value, 0, value.length);
+  const valueLength = exists ? c.foundLength : 0;
+  const accessed = from < valueLength ? c.foundRange(from, Math.min(to, valueLength)) : EMPTY_BYTES;
+  if (writtenTo === 0) return void runActions(c, accessed, from, accessed.length);
 
-  const length = Math.min(to, Math.max(value.length, writtenTo)) - from;
+  const length = Math.min(to, Math.max(valueLength, writtenTo)) - from;
   c.chargeBytes(length);
   const part = length > keptPart.length ? new Uint8Array(length) : keptPart.fill(0, 0, length);
-  const accessed = value.subarray(from, from + length);
   if (accessed.length > LONG_VALUE_BYTES) return copyAndWrite(c, part, accessed);
   part.set(accessed);
   return writeActions(c, exists, part, length);
@@ -231,6 +231,7 @@ export const BITFIELD_COMMANDS: readonly CommandDefinition[] = [
     ...BITFIELD,
     id: 205,
     name: 'bitfield',
+    editsString: true,
     flags: ['write', 'denyoom'],
     keys: [key(1, 'RW access update variable_flags')],
     keyFlags: (args) => (hasWord(args, FIRST_ACTION_AT, WRITING_KINDS) ? READ_AND_WRITTEN : ONLY_READ),

@@ -45,8 +45,8 @@ function offsetOf(args: Arguments, bytesMax?: number): number {
  * Returns the byte that contains bit `offset` of the value that was looked up last, or -1 if the bit is past the end.
  */
 function byteWithBit(c: CommandContext, exists: boolean, offset: number): number {
-  const { valueBytes, valueStart } = c.state.found;
-  return exists && offset >>> 3 < c.foundLength ? (valueBytes[valueStart + (offset >>> 3)] as number) : -1;
+  const at = offset >>> 3;
+  return exists && at < c.foundLength ? (c.foundRange(at, at + 1)[0] as number) : -1;
 }
 
 function runGetbit(c: CommandContext): void {
@@ -109,16 +109,20 @@ function runBitcount(c: CommandContext): RemainingWork {
   const inBits = isInBits(args, 4);
   const isBackwards = first < 0 && last < 0 && first > last;
   if (!c.findString(1) || isBackwards || !chargeRange(c, first, last, inBits)) return putInt(out, 0);
-  if (range.to - range.from > 8 * LONG_VALUE_BYTES)
-    return countInPieces(c, c.foundValue, range.from, range.to);
-  const { valueBytes, valueStart } = c.state.found;
-  putInt(out, countBits(valueBytes, valueStart, range.from, range.to));
+  const bytes = bytesOfRange(c);
+  if (range.to - range.from > 8 * LONG_VALUE_BYTES) return countInPieces(c, bytes, range.from, range.to);
+  putInt(out, countBits(bytes, -(range.from >>> 3), range.from, range.to));
 }
 
-function* countInPieces(c: CommandContext, value: Uint8Array, from: number, to: number): Pausable<void> {
+/** The bytes that `range` touches. The value would begin `range.from >>> 3` bytes before them. */
+function bytesOfRange(c: CommandContext): Uint8Array {
+  return c.foundRange(range.from >>> 3, (range.to >>> 3) + 1);
+}
+
+function* countInPieces(c: CommandContext, bytes: Uint8Array, from: number, to: number): Pausable<void> {
   let count = 0;
   yield* forEachPiece(c.work, from >>> 3, (to >>> 3) + 1, (start, end) => {
-    count += countBits(value, 0, Math.max(from, 8 * start), Math.min(to, 8 * end - 1));
+    count += countBits(bytes, -(from >>> 3), Math.max(from, 8 * start), Math.min(to, 8 * end - 1));
   });
   putInt(c.out, count);
 }
@@ -138,17 +142,17 @@ function runBitpos(c: CommandContext): RemainingWork {
   const last = hasLast ? int64At(args, 4) : -1;
   if (!c.findString(1)) return putInt(out, bit === 1 ? NOT_FOUND : 0);
   if (!chargeRange(c, first, last, inBits)) return putInt(out, NOT_FOUND);
-  const { valueBytes, valueStart } = c.state.found;
+  const bytes = bytesOfRange(c);
   const otherwise = bit === 1 || hasLast ? NOT_FOUND : 8 * c.foundLength;
   if (range.to - range.from > 8 * LONG_VALUE_BYTES)
-    return findInPieces(c, c.foundValue, range.from, range.to, bit === 1, otherwise);
-  const position = findBit(valueBytes, valueStart, range.from, range.to, bit === 1);
+    return findInPieces(c, bytes, range.from, range.to, bit === 1, otherwise);
+  const position = findBit(bytes, -(range.from >>> 3), range.from, range.to, bit === 1);
   putInt(out, position === NOT_FOUND ? otherwise : position);
 }
 
 function* findInPieces(
   c: CommandContext,
-  value: Uint8Array,
+  bytes: Uint8Array,
   from: number,
   to: number,
   isSet: boolean,
@@ -156,7 +160,7 @@ function* findInPieces(
 ): Pausable<void> {
   let position = NOT_FOUND;
   const isMissing = yield* forEachPiece(c.work, from >>> 3, (to >>> 3) + 1, (start, end) => {
-    position = findBit(value, 0, Math.max(from, 8 * start), Math.min(to, 8 * end - 1), isSet);
+    position = findBit(bytes, -(from >>> 3), Math.max(from, 8 * start), Math.min(to, 8 * end - 1), isSet);
     return position === NOT_FOUND;
   });
   putInt(c.out, isMissing ? otherwise : position);
@@ -311,6 +315,7 @@ export const BITMAP_COMMANDS: readonly CommandDefinition[] = [
     ...BITMAP,
     id: 201,
     name: 'setbit',
+    editsString: true,
     arity: 4,
     flags: ['write', 'denyoom'],
     keys: [key(1, 'RW access update')],

@@ -24,16 +24,17 @@ import {
 import {
   EncodedArguments,
   GROWN_VALUE_BYTES_MAX,
+  INT64_TEXT_BYTES_MAX,
   KEY_BYTES_MAX,
   KvError,
   LEASES_FULL,
   lengthOf,
+  parseInt64,
   PREFIX_FULL,
-  putBytes,
-  reserveResult,
-  RESULTS_FULL,
   Rejection,
   rejectOverLimit,
+  reserveResult,
+  RESULTS_FULL,
   slicedReplyBytesMaxOf,
   Tag,
   WRONG_TYPE,
@@ -43,13 +44,18 @@ import {
   baseTypeOf,
   chargeLimit,
   chargeOfItem,
+  COMPRESSED_STRING_TYPE,
+  copyPlain,
+  countsAsResult,
   EXPIRING_HASH_TYPE,
   isLargestBudget,
-  countsAsResult,
   isLease,
+  isStringType,
   lifetimeOf,
   lifetimeWithTtl,
   PACKED_COUNT_MAX,
+  plainLengthOf,
+  plainRangeOf,
   STRING_TYPE,
   takeCollection,
   type Collection,
@@ -79,13 +85,9 @@ import {
 import { CommandScope, EntryScope, PartScope, RequestScope } from './context-scopes.js';
 import { UsedKeys } from '../state/used-keys.js';
 import { LOCK_CONFLICT, lockOf } from '../lock-table.js';
-import {
-  appendInPieces,
-  appendOnlyValue,
-  copyInPieces,
-  isWorthBorrowing,
-  LONG_VALUE_BYTES,
-} from '../long-values.js';
+import { appendLongValue, copyInPieces, isWorthBorrowing, LONG_VALUE_BYTES } from '../long-values.js';
+import { CompressedReads } from '../compressed-reads.js';
+import { plainLengthOfArgument, showArgument } from './compressed-values.js';
 
 /** The largest scratch buffer that is kept between commands. It is small, since there may be thousands of shards. */
 const SCRATCH_KEPT_MAX = 16 * 1024;
@@ -216,6 +218,7 @@ export class CommandContext implements CollectionHost {
   lastScript: { readonly result: ByteWriter } | null = null;
   /** The runner clears it for each request. */
   readonly usedKeys = new UsedKeys();
+  private readonly compressedReads = new CompressedReads();
   private readonly prng = new Prng(0);
   private keptScratch = EMPTY_BYTES;
 
@@ -242,6 +245,7 @@ export class CommandContext implements CollectionHost {
     const salt = local !== null && request.ownClock === null ? local.readSalt : state.ownership.firstSlot;
     request.begin(state.lastVersion, salt);
     this.resetRandom();
+    this.compressedReads.beginRequest();
     this.out = out;
     this.largeScratch = null;
     this.command.touchesKeys = state.isDraining = false;
@@ -278,7 +282,7 @@ export class CommandContext implements CollectionHost {
    */
   findString(keyAt: number): boolean {
     if (!this.find(keyAt)) return false;
-    if (this.state.found.type !== STRING_TYPE) throw WRONG_TYPE;
+    if (!isStringType(this.state.found.type)) throw WRONG_TYPE;
     return true;
   }
 
@@ -311,8 +315,9 @@ export class CommandContext implements CollectionHost {
   /** A key and a string value earn their steps at once. A collection's elements earn theirs when they are visited. */
   private earnForFound(): void {
     const { found, work, lookupHash, lookupWasCold } = this.state;
-    const bytes = this.foundLength;
-    const isString = found.type === STRING_TYPE;
+    // A cold value isn't loaded yet.
+    const bytes = lookupWasCold ? this.storedLength : this.foundLength;
+    const isString = isStringType(found.type);
     if (isString && bytes <= SMALL_VALUE_BYTES_MAX && this.request.script === null && !lookupWasCold) return;
     if (found.version > this.request.versionBefore) return;
     let elements = isString ? 0 : Math.min(PACKED_COUNT_MAX, bytes >>> 1);
@@ -411,14 +416,33 @@ export class CommandContext implements CollectionHost {
 
   // The item that was found.
 
+  /** The length that clients see. */
   get foundLength(): number {
+    return plainLengthOf(this.state.found);
+  }
+
+  /** The length that counts against memory limits. */
+  get storedLength(): number {
     return this.state.found.valueEnd - this.state.found.valueStart;
   }
 
-  /** A view of the value, valid until the state changes. */
+  /** The whole string. See `foundRange`. */
   get foundValue(): Uint8Array {
-    const { valueBytes, valueStart, valueEnd } = this.state.found;
-    return valueBytes.subarray(valueStart, valueEnd);
+    return this.foundRange(0, this.foundLength);
+  }
+
+  /** The string's bytes `[from, to)`, which must exist. They are valid until the state changes, or another string is read. */
+  foundRange(from: number, to: number): Uint8Array {
+    const { found, work } = this.state;
+    if (found.type === COMPRESSED_STRING_TYPE) this.compressedReads.onUnpaidRead(work, found, from, to);
+    return plainRangeOf(found, from, to);
+  }
+
+  /** The string as a 64-bit integer, or null if it is none. */
+  get foundInteger(): number | bigint | null {
+    const { type, valueBytes, valueStart, valueEnd } = this.state.found;
+    if (type === STRING_TYPE) return parseInt64(valueBytes, valueStart, valueEnd);
+    return this.foundLength > INT64_TEXT_BYTES_MAX ? null : parseInt64(this.foundValue, 0, this.foundLength);
   }
 
   /**
@@ -429,15 +453,23 @@ export class CommandContext implements CollectionHost {
   putFoundRange(from = 0, to = this.foundLength): RemainingWork {
     const { out } = this;
     const { found, work } = this.state;
-    const { valueBytes, valueStart } = found;
     work.ensure(stepsForBytes(to - from));
     // A write's result may be stored, and a script has its own writer, so neither would give the buffer back.
     if (this.local !== null && this.request.script === null) reserveResult(out, to - from);
-    if (to - from <= LONG_VALUE_BYTES) return putBytes(out, valueBytes, valueStart + from, valueStart + to);
+    if (found.type === COMPRESSED_STRING_TYPE) this.compressedReads.onRead(work, found, from, to);
     out.u8(Tag.bytes);
     out.u32(to - from);
-    const append = this.request.hasOneKey && out.length < LONG_VALUE_BYTES ? appendOnlyValue : appendInPieces;
-    return append(work, out, valueBytes.subarray(valueStart + from, valueStart + to));
+    if (to - from > LONG_VALUE_BYTES)
+      return appendLongValue(
+        work,
+        out,
+        found,
+        [from, to],
+        this.request.hasOneKey && out.length < LONG_VALUE_BYTES,
+      );
+    out.reserve(to - from);
+    copyPlain(out.buffer, out.length, found, from, to);
+    out.length += to - from;
   }
 
   deleteFound(): void {
@@ -459,6 +491,12 @@ export class CommandContext implements CollectionHost {
     end: number,
     event: EventName = EventName.ofKind,
   ): boolean {
+    this.state.draft.setValue(bytes, start, end);
+    return this.storeDraft(exists, expiryMs, event);
+  }
+
+  /** Like `store`, with the value that `state.draft` has. */
+  private storeDraft(exists: boolean, expiryMs: ShardMs, event: EventName): boolean {
     const { state } = this;
     const { found, draft } = state;
     if (expiryMs >= 0 && expiryMs <= state.timestampMs) {
@@ -466,9 +504,10 @@ export class CommandContext implements CollectionHost {
       return false;
     }
     draft.setKey(this.command.keyBytes, this.command.keyStart, this.command.keyEnd);
-    draft.setValue(bytes, start, end);
+    const { valueBytes, valueStart, valueEnd } = draft;
     // A large scratch buffer is used only once, so the table can keep it.
-    draft.isValueRetainable = bytes === this.largeScratch || isWorthBorrowing(bytes, start, end);
+    draft.isValueRetainable =
+      valueBytes === this.largeScratch || isWorthBorrowing(valueBytes, valueStart, valueEnd);
     this.largeScratch = null;
     draft.expiryMs = exists && expiryMs === KEEP_EXPIRY ? found.expiryMs : Math.max(0, expiryMs);
     if (this.hasLimitsByLifetime) this.checkLease(draft, draft.expiryMs, exists);
@@ -484,15 +523,21 @@ export class CommandContext implements CollectionHost {
     valueAt: number,
     eventWithExpiry: EventName = EventName['set expire'],
   ): boolean {
+    this.showValue(this.state.draft, valueAt);
+    return this.storeDraft(exists, expiryMs, expiryMs < 0 ? EventName.ofKind : eventWithExpiry);
+  }
+
+  private showValue(item: StoredItem, valueAt: number): void {
     const { args } = this;
-    const event = expiryMs < 0 ? EventName.ofKind : eventWithExpiry;
-    return this.store(exists, expiryMs, args.bytes, args.start(valueAt), args.end(valueAt), event);
+    if (this.command.hasCompressedValues) showArgument(item, args, valueAt);
+    else item.setValue(args.bytes, args.start(valueAt), args.end(valueAt));
   }
 
   /**
    * Overwrites the value at `offset` with `part[start, end)`, and keeps the expiry. A missing value counts as empty,
-   * and a short value is padded with zeros. For a large value, the cost depends only on the size of the part.
-   * @throws PREFIX_FULL, BudgetExceededError
+   * and a short value is padded with zeros. A compressed value becomes plain. For a large plain value, the cost depends
+   * only on the size of the part.
+   * @throws PREFIX_FULL, BudgetExceededError, `lackOfMemory`
    */
   storePart(
     exists: boolean,
@@ -507,13 +552,19 @@ export class CommandContext implements CollectionHost {
       return this.state.editFound(offset, part, start, end, event);
     }
     const length = Math.max(exists ? this.foundLength : 0, offset + end - start);
+    if (exists && this.state.found.type === COMPRESSED_STRING_TYPE) this.checkMemoryToDecompress(length);
     this.chargeBytes(length);
     const value = this.scratch(length);
-    if (exists) value.set(this.foundValue);
+    if (exists) copyPlain(value, 0, this.state.found, 0, this.foundLength);
     if (end - start > LONG_VALUE_BYTES)
       return this.storeLongPart(exists, value, offset, part.subarray(start, end), event);
     value.set(part.subarray(start, end), offset);
     this.store(exists, KEEP_EXPIRY, value, 0, length, event);
+  }
+
+  /** The leader has reserved this memory, unless the value reached its key in a way that it can't follow, such as RENAME. */
+  private checkMemoryToDecompress(length: number): void {
+    if (!this.state.rules.hasTier && !this.hasMemoryToReplace(true, length)) throw this.lackOfMemory();
   }
 
   private *storeLongPart(
@@ -772,9 +823,13 @@ export class CommandContext implements CollectionHost {
     if (rules.list.length > 0) rules.areLimitsSuspended = ignoresLimits;
   }
 
-  /** @throws ArgumentError if argument `valueAt` is too long for a value. */
+  /**
+   * Call it for each argument that `storeArgument` will get, before the first change.
+   * @throws ArgumentError if argument `valueAt` is too long for a value; ShortBytesError
+   */
   checkValue(valueAt: number): void {
-    if (lengthOf(this.args, valueAt) > this.valueBytesMax)
+    const lengthAt = this.command.hasCompressedValues ? plainLengthOfArgument : lengthOf;
+    if (lengthAt(this.args, valueAt) > this.valueBytesMax)
       rejectOverLimit(valueTooLongText(this.valueBytesMax));
   }
 
@@ -815,7 +870,7 @@ export class CommandContext implements CollectionHost {
 
   /** How much more memory a value takes than the one that was just looked up. */
   addedBytesOf(valueBytes: number, exists: boolean): number {
-    return valueBytes - (exists && !this.state.found.isCold ? this.foundLength : 0);
+    return valueBytes - (exists && !this.state.found.isCold ? this.storedLength : 0);
   }
 
   /**
@@ -950,7 +1005,7 @@ export class CommandContext implements CollectionHost {
     const { args } = this;
     const { draft } = this.state;
     draft.setKey(args.bytes, args.start(keyAt), args.end(keyAt));
-    draft.setValue(args.bytes, args.start(keyAt + 1), args.end(keyAt + 1));
+    this.showValue(draft, keyAt + 1);
     return draft;
   }
 

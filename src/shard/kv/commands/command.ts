@@ -43,6 +43,14 @@ export interface CommandDefinition extends CommandFacts, CommandDocs {
   readonly id: number;
   /** The cluster version that introduced the command. Default: the oldest one. */
   readonly clusterVersion?: number;
+  /**
+   * For a command that stores whole strings, each `valueOffset` arguments after its key. A call with this other `id` has
+   * them in the form of compressed-values.ts. No shard checks the cluster version for that id, because its log may learn
+   * of a finished upgrade later than the node that compresses.
+   */
+  readonly compressed?: { readonly id: number; readonly valueOffset: number };
+  /** Set if the command changes a part of a string, which makes a compressed string plain. */
+  readonly editsString?: true;
   /** The command has no Redis name, and only the server's own code calls it. */
   readonly isInternal?: true;
   /**
@@ -165,7 +173,7 @@ export interface Growth {
    * `CommandContext.saveAs` checks the memory. A union is about as large as its largest source, or larger.
    */
   storeResult(keyAt: number, isUnion: boolean): void;
-  /** The current length of the key's value; 0 if it is absent or not known. */
+  /** The current length of the key's value, as clients see it; 0 if it is absent or not known. */
   valueLengthOf(keyAt: number): number;
 }
 
@@ -345,6 +353,8 @@ function blankDefinition(): object {
     complexity: undefined,
     id: undefined,
     clusterVersion: undefined,
+    compressed: undefined,
+    editsString: undefined,
     isInternal: undefined,
     growth: undefined,
     leastGrowth: undefined,
@@ -400,6 +410,8 @@ export class Command implements Action {
   /** The definition's `run`, and whether its `growth` is null. These copies save two cache misses per call. */
   readonly run: CommandDefinition['run'] | undefined;
   readonly needsNoMemory: boolean;
+  /** See `CommandDefinition.compressed`. */
+  readonly hasCompressedValues: boolean;
   /** Whether the command resets the idle times of its keys. */
   readonly touchesKeys: boolean;
   readonly keyFlags: CommandFacts['keyFlags'];
@@ -439,6 +451,7 @@ export class Command implements Action {
     this.isWrite = flags.includes('write');
     this.run = definition?.run;
     this.needsNoMemory = definition?.growth === null;
+    this.hasCompressedValues = definition?.compressed?.id === this.id;
     this.touchesKeys =
       definition?.isInternal === true
         ? this.isWrite || INTERNAL_USES.includes(name)

@@ -135,9 +135,17 @@ export class CommandScope {
   /** A counter for the functions that `forEachKey` and `repeat` call. */
   count = 0;
 
-  begin(name: string, needsNoMemory: boolean, touchesKeys: boolean, resultAt: number): void {
-    this.name = name;
-    this.needsNoMemory = needsNoMemory;
+  /** Whether its values have the form of compressed-values.ts. */
+  hasCompressedValues = false;
+
+  begin(
+    command: Pick<CommandScope, 'name' | 'needsNoMemory' | 'hasCompressedValues'>,
+    touchesKeys: boolean,
+    resultAt: number,
+  ): void {
+    this.name = command.name;
+    this.needsNoMemory = command.needsNoMemory;
+    this.hasCompressedValues = command.hasCompressedValues;
     this.touchesKeys = touchesKeys;
     this.resultAt = resultAt;
     this.replyElements = this.missedAt = this.count = 0;

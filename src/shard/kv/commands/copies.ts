@@ -37,8 +37,8 @@ import {
 import { EventName } from '../feed/feed-events.js';
 import {
   hostForReading,
+  isStringType,
   readPiece,
-  STRING_TYPE,
   valueTypeNamed,
   type Collection,
   type StoredItem,
@@ -118,15 +118,17 @@ function runReadRange(c: CommandContext): void {
   if (kept === undefined && !exists) return putNil(out);
   const item: StoredItem = kept ?? state.found;
   // A version's pieces must be the same at any time, so they include the hash fields that have expired.
-  const piece = item.type === STRING_TYPE ? null : readPiece(item, index, hostForReading(c.work));
-  const bytes = piece === null ? c.foundValue : pieceToWall(piece.bytes, c.entry.aheadOfWallMs);
+  const piece = isStringType(item.type) ? null : readPiece(item, index, hostForReading(c.work));
+  const bytes = piece === null ? null : pieceToWall(piece.bytes, c.entry.aheadOfWallMs);
+  const wholeLength = bytes?.length ?? c.foundLength;
+  const [from, to] = [Math.min(offset, wholeLength), Math.min(offset + length, wholeLength)];
   const { nextIndex = 0, size = -1 } = piece ?? {};
-  const range = bytes.subarray(offset, offset + length);
-  c.chargeBytes(size < 0 ? range.length : 8 * bytes.length);
+  const range = bytes?.subarray(from, to) ?? c.foundRange(from, to);
+  c.chargeBytes(size < 0 ? range.length : 8 * wholeLength);
   putArray(out, 5);
-  for (const number of [item.version, bytes.length, size, nextIndex]) putInt(out, number);
+  for (const number of [item.version, wholeLength, size, nextIndex]) putInt(out, number);
   putBytes(out, range);
-  const hasMore = nextIndex !== 0 || offset + length < bytes.length;
+  const hasMore = nextIndex !== 0 || to < wholeLength;
   if (kept !== undefined && !hasMore) versions?.remove(kept);
   else if (kept === undefined && hasMore && keepsVersion && item.forest !== null)
     versions?.add(state.database, item, nowMs);

@@ -5,13 +5,19 @@ import { chargeOf, type Budget } from '../../store/index.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import { firstKeyAt, lastKeyAt, type Command, type Growth } from './command.js';
 import { declareGrowth, mayMove } from './growth.js';
+import { hasCompressedShape, plainLengthAt } from '../../../foundation/base/compression/index.js';
 
-/** The length of the value that the key `bytes[start, end)` has in a database; 0 if it is absent. */
+/** What is known about the value that the key `bytes[start, end)` has in a database. */
 export interface ValueLengths {
   /** The shard's rules, whose indexes grow with each new key. */
   readonly rules?: Pick<ShardRules, 'indexes' | 'indexChargeOf'>;
   readonly budget?: Budget;
+  /** Its stored length; 0 if it is absent. */
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number;
+  /** Its plain length if it is compressed, or may be once the writes in flight are applied; else 0. */
+  decompressedLengthOf?(database: number, bytes: Uint8Array, start: number, end: number): number;
+  /** Reports a write in flight to `decompressedLengthOf`. */
+  onCompressedWrite?(bytes: Uint8Array, start: number, end: number, plainLength: number): void;
   /** The size of the result that a command has just failed to store under this key for lack of memory, or 0. */
   rejectedResultBytesOf?(bytes: Uint8Array, start: number, end: number): number;
 }
@@ -125,6 +131,14 @@ export class GrowthEstimate implements Growth {
   replace(keyAt: number, valueBytes: number): void {
     this.addWrite(this.database, keyAt, valueBytes, 0, true);
     this.replacingBytes = valueBytes;
+    if (this.command.hasCompressedValues) this.reportCompressed(keyAt, valueBytes);
+  }
+
+  private reportCompressed(keyAt: number, valueBytes: number): void {
+    const { bytes } = this.args;
+    const start = this.args.start(keyAt + (this.command.definition?.compressed?.valueOffset ?? 0));
+    if (hasCompressedShape(bytes, start, start + valueBytes))
+      this.values?.onCompressedWrite?.(bytes, this.keyStart, this.keyEnd, plainLengthAt(bytes, start));
   }
 
   append(keyAt: number, addedBytes: number): void {
@@ -143,7 +157,7 @@ export class GrowthEstimate implements Growth {
    * A move adds at most the size of the new key name. It also adds one item for a moment, until the old key is deleted.
    */
   copy(sourceAt: number, targetAt: number, isMove: boolean, database = this.database): void {
-    this.addWrite(database, targetAt, isMove ? 0 : this.valueLengthOf(sourceAt), 0);
+    this.addWrite(database, targetAt, isMove ? 0 : this.storedLengthOf(sourceAt), 0);
   }
 
   /** Reserving the sources' size would empty a cache for a few members of a huge set. */
@@ -153,7 +167,7 @@ export class GrowthEstimate implements Growth {
     for (const spec of this.command.keys) {
       if (spec.isWritten) continue;
       for (let at = firstKeyAt(spec, args), last = lastKeyAt(spec, args); at <= last; at += spec.step) {
-        const length = this.valueLengthOf(at);
+        const length = this.storedLengthOf(at);
         sum += length;
         largest = Math.max(largest, length);
       }
@@ -179,6 +193,8 @@ export class GrowthEstimate implements Growth {
     replaces = false,
   ): void {
     const { args } = this;
+    if (this.command.definition?.editsString)
+      valueBytes = Math.max(valueBytes, this.decompressedLengthOf(keyAt));
     this.bytes += chargeOf(lengthOf(args, keyAt), valueBytes + addedBytes);
     this.items++;
     this.keyBytes = args.bytes;
@@ -202,6 +218,17 @@ export class GrowthEstimate implements Growth {
   }
 
   valueLengthOf(keyAt: number): number {
+    return this.decompressedLengthOf(keyAt) || this.storedLengthOf(keyAt);
+  }
+
+  private decompressedLengthOf(keyAt: number): number {
+    const { args } = this;
+    return (
+      this.values?.decompressedLengthOf?.(this.database, args.bytes, args.start(keyAt), args.end(keyAt)) ?? 0
+    );
+  }
+
+  private storedLengthOf(keyAt: number): number {
     const { args } = this;
     return this.values?.valueLengthOf(this.database, args.bytes, args.start(keyAt), args.end(keyAt)) ?? 0;
   }

@@ -90,7 +90,7 @@ function save(c: CommandContext, keyAt: number, dense: Uint8Array, event: EventN
   const length = sparse?.length ?? DENSE_BYTES;
   if (length > c.valueBytesMax) rejectOverLimit(valueTooLongText(c.valueBytesMax));
   const exists = c.find(keyAt, false);
-  const becomesDense = sparse === null && !(exists && c.foundLength === length);
+  const becomesDense = sparse === null && !(exists && c.storedLength === length);
   if (
     becomesDense &&
     !c.state.rules.hasTier &&
@@ -201,6 +201,7 @@ export const HYPERLOGLOG_COMMANDS: readonly CommandDefinition[] = [
     ...GROUP,
     id: 600,
     name: 'pfadd',
+    editsString: true,
     flags: ['write', 'denyoom', 'fast'],
     keys: [key(1, 'RW insert')],
     complexity: 'O(1) for each element',
@@ -223,6 +224,7 @@ export const HYPERLOGLOG_COMMANDS: readonly CommandDefinition[] = [
     ...GROUP,
     id: 602,
     name: 'pfmerge',
+    editsString: true,
     flags: ['write', 'denyoom'],
     keys: [key(1, 'RW access insert'), keysFrom(2, 'RO access')],
     complexity: 'O(K) for K keys',

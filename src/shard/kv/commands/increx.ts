@@ -130,8 +130,7 @@ function runIncrex(c: CommandContext): void {
   const { isFloat, amount, lower, upper, saturates, expiryMs, keepsExpiry } = optionsOf(c);
   c.work.spend(DECIMAL_STEPS);
   const exists = c.findString(1);
-  const { found } = c.state;
-  const before = exists ? parseNumber(c, isFloat, found.valueBytes, found.valueStart, found.valueEnd) : ZERO;
+  const before = exists ? parseNumber(c, isFloat, c.foundValue, 0, c.foundLength) : ZERO;
   if (before === null) return putError(c.out, isFloat ? KvError.notFloat : KvError.notInteger);
   if (before === 'infinite') reject('ERR value cannot be Infinity');
   const sum = exactSum(before, amount);
@@ -148,7 +147,7 @@ function runIncrex(c: CommandContext): void {
   if (!isApplied) return;
   const text = print(c, after, isFloat);
   if (text.length > c.valueBytesMax) rejectOverLimit(valueTooLongText(c.valueBytesMax));
-  const hadExpiry = exists && found.expiryMs !== 0;
+  const hadExpiry = exists && c.state.found.expiryMs !== 0;
   const isKept = expiryMs === KEEP_EXPIRY || (hadExpiry ? keepsExpiry : expiryMs === NO_EXPIRY);
   const name = isFloat ? 'incrbyfloat' : 'incrby';
   const event = isKept

@@ -37,7 +37,7 @@ import {
   type Arguments,
 } from '../../protocol/index.js';
 import { EventKind, EventName } from '../feed/feed-events.js';
-import { readPiece, STRING_TYPE, valueTypeNamed, type Collection } from '../../store/index.js';
+import { isStringType, readPiece, valueTypeNamed, type Collection } from '../../store/index.js';
 import type { Pausable } from '../../compute/index.js';
 import { key, type CommandDefinition, type Growth } from './command.js';
 import type { CommandContext } from './command-context.js';
@@ -103,7 +103,7 @@ export function* imageOfFound(
   const hasValue = change !== 'expiry';
   if (exists && hasValue && c.foundLength > bytesMax) return c.foundLength;
   const { found } = c.state;
-  const isString = found.type === STRING_TYPE;
+  const isString = isStringType(found.type);
   const w = new ByteWriter(IMAGE_HEAD_BYTES + (exists && hasValue && isString ? c.foundLength : 0));
   const form = !exists
     ? Form.absent

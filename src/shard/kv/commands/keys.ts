@@ -14,7 +14,6 @@ import {
   isWord,
   KvError,
   NOT_AN_INTEGER,
-  parseInt64,
   parseInteger,
   putArray,
   putError,
@@ -191,7 +190,7 @@ function copyFound(
   }
   const { found, draft } = state;
   const { isCold } = found;
-  const length = c.foundLength;
+  const length = c.storedLength;
   const movedLeaseBytes = isMove ? c.foundLeaseBytes : 0;
   const sourceDatabase = state.database;
   const isMoveToDatabase = isMove && targetAt === 1;
@@ -327,10 +326,9 @@ function putKeyInfo(c: CommandContext): void {
 
 /** Returns the encoding name that Redis would report for a newly set value. */
 function putEncoding(c: CommandContext): void {
-  const { valueBytes, valueStart, valueEnd, type } = c.state.found;
-  const valueType = valueTypeWithCode(type);
+  const valueType = valueTypeWithCode(c.state.found.type);
   if (valueType !== undefined) putString(c.out, c.openFound(2, valueType).encoding);
-  else if (parseInt64(valueBytes, valueStart, valueEnd) !== null) putString(c.out, 'int');
+  else if (c.foundInteger !== null) putString(c.out, 'int');
   else putString(c.out, c.foundLength <= EMBEDDED_BYTES_MAX ? 'embstr' : 'raw');
 }
 

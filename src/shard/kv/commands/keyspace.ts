@@ -226,7 +226,7 @@ function* scanPage(
       matches && (type === ANY_TYPE || listTags !== undefined || type === baseTypeOf(found.type));
     if (!isWanted || state.isOrphaned(database, found) || !isInBounds() || !state.isLive(c.request.nowMs))
       return true;
-    if (listTags !== undefined) c.command.count += listTags(found, c.request.nowMs, out);
+    if (listTags !== undefined) c.command.count += listTags(c, out);
     else {
       putBytes(out, found.keyBytes, found.keyStart, found.keyEnd);
       c.command.count++;

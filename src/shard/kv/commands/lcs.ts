@@ -16,7 +16,7 @@ import {
   reject,
   SYNTAX_ERROR,
 } from '../../protocol/index.js';
-import { STRING_TYPE } from '../../store/index.js';
+import { isStringType, STRING_TYPE } from '../../store/index.js';
 import { countBits } from './bitmaps.js';
 import type { CommandContext } from './command-context.js';
 import { key, type CommandDefinition } from './command.js';
@@ -226,7 +226,8 @@ function clearBitsOf(row: Int32Array, count: number): number {
 
 function valueAt(c: CommandContext, keyAt: number): Uint8Array {
   if (!c.find(keyAt)) return EMPTY_BYTES;
-  return c.state.found.type === STRING_TYPE
-    ? c.foundValue
-    : reject('ERR The specified keys must contain string values');
+  const { type } = c.state.found;
+  if (!isStringType(type)) reject('ERR The specified keys must contain string values');
+  // Reading the other string may overwrite a decompressed one.
+  return type === STRING_TYPE ? c.foundValue : c.foundValue.slice();
 }

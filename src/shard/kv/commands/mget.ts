@@ -6,7 +6,7 @@ import { ByteReader, EMPTY_BYTES } from '../../../foundation/base/index.js';
 import { ARRAY_HEAD_BYTES, putArray, putNil, REPLY_TOO_LARGE, Tag } from '../../protocol/index.js';
 import { LONG_VALUE_BYTES } from '../long-values.js';
 import type { ResultStreamer } from '../result-streamer.js';
-import { chargeOfRecord, LIST, STRING_TYPE } from '../../store/index.js';
+import { chargeOfRecord, isStringType, LIST } from '../../store/index.js';
 import { stepsForBytes, stepsForLookup, type Pausable, type RemainingWork } from '../../compute/index.js';
 import { putElement } from './collections.js';
 import type { CommandContext } from './command-context.js';
@@ -18,7 +18,7 @@ export function runMget(c: CommandContext): RemainingWork {
 }
 
 function findValue(c: CommandContext, keyAt: number, isSampled: boolean): boolean {
-  return c.find(keyAt, isSampled) && c.state.found.type === STRING_TYPE;
+  return c.find(keyAt, isSampled) && isStringType(c.state.found.type);
 }
 
 function fitsResult(c: CommandContext): boolean {
@@ -66,7 +66,7 @@ function* putRest(c: CommandContext): Pausable<void> {
 }
 
 /**
- * The length of a key's value. The lookup isn't charged, because a key in the cold tier earns the steps for only one,
+ * The length of a key's value, or less if it is cold. The lookup isn't charged, because a key in the cold tier earns the steps for only one,
  * which copies its value.
  */
 function peekLength(c: CommandContext, keyAt: number): number {
@@ -74,7 +74,8 @@ function peekLength(c: CommandContext, keyAt: number): number {
   const [start, end] = [args.start(keyAt), args.end(keyAt)];
   const exists = state.find(args.bytes, start, end, c.request.nowMs);
   state.work.shortenSlice(stepsForLookup(end - start, state.lookupWasCold));
-  return exists && state.found.type === STRING_TYPE ? c.foundLength : 0;
+  if (!exists || !isStringType(state.found.type)) return 0;
+  return state.lookupWasCold ? c.storedLength : c.foundLength;
 }
 
 /** Returns false if the node has no memory for the copy. */

@@ -83,7 +83,7 @@ export class PrefixPlan implements Growth {
     const { args } = this;
     const longest = this.ruleOf(targetAt);
     if (longest === null) return;
-    const charge = chargeOf(lengthOf(args, targetAt), this.valueLengthOf(sourceAt));
+    const charge = chargeOf(lengthOf(args, targetAt), this.storedLengthOf(sourceAt));
     const bytes = charge - this.countedCharge(longest, database, targetAt);
     for (let rule: ReplicatedRule | null = longest; rule !== null; rule = rule.parent) {
       const staysInside =
@@ -94,6 +94,12 @@ export class PrefixPlan implements Growth {
   }
 
   valueLengthOf(keyAt: number): number {
+    const { args, state, database } = this;
+    const length = this.storedLengthOf(keyAt);
+    return state.decompressedLengthOf(database, args.bytes, args.start(keyAt), args.end(keyAt)) || length;
+  }
+
+  private storedLengthOf(keyAt: number): number {
     const { args, state } = this;
     const length = state.valueLengthOf(this.database, args.bytes, args.start(keyAt), args.end(keyAt));
     state.work.spend(stepsForLookup(lengthOf(args, keyAt), state.lookupWasCold));

@@ -113,7 +113,11 @@ for (const command of [...DATA_COMMAND_LIST, ...NODE_COMMANDS.map((facts) => new
   assert(!byName.has(command.name), `two commands are named ${command.name}`);
   byName.set(command.name, command);
 }
-for (const command of DATA_COMMAND_LIST) {
+/** The same commands under their other ids. Only the gateway sends them. */
+const WITH_COMPRESSED_VALUES = DEFINITIONS.flatMap((each) =>
+  each.compressed === undefined ? [] : [new Command(each, { ...each, id: each.compressed.id })],
+);
+for (const command of [...DATA_COMMAND_LIST, ...WITH_COMPRESSED_VALUES]) {
   assert(command.id > 0 && command.id <= 0xffff, `the id of ${command.name} is out of range`);
   assert(byId[command.id] === undefined, `${command.name} and ${byId[command.id]?.name} have the same id`);
   byId[command.id] = command;
@@ -226,7 +230,7 @@ export function runCommand(c: CommandContext, command: Command | undefined, args
   c.closeCollections();
   const { isNoTouch } = c.request;
   const touchesKeys = isNoTouch ? command.name === 'touch' : command.touchesKeys;
-  c.command.begin(command.name, command.needsNoMemory, touchesKeys, c.out.length);
+  c.command.begin(command, touchesKeys, c.out.length);
   c.args = args;
   if (isNoTouch && !touchesKeys) state.countReads(false);
   state.work.spend(ARGUMENT_STEPS * args.count);

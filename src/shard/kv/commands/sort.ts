@@ -353,7 +353,7 @@ class Sort implements RecordView {
     if (!this.findKey()) return false;
     const { found } = c.state;
     if (typeNameOf(found.type) !== (keyEnd === end ? 'string' : 'hash')) return false;
-    if (keyEnd === end) return this.show(found.valueBytes, found.valueStart, found.valueEnd);
+    if (keyEnd === end) return this.show(c.foundValue, 0, c.foundLength);
     this.closeHash();
     const hash = c.openFound(0, HASH);
     this.hasOpenHash = true;

@@ -10,7 +10,6 @@ import {
   integerAt,
   KvError,
   lengthOf,
-  parseInt64,
   printInteger,
   putArray,
   putBytes,
@@ -29,7 +28,7 @@ import {
   wrongArityText,
   type Arguments,
 } from '../../protocol/index.js';
-import { STRING_TYPE } from '../../store/index.js';
+import { isStringType } from '../../store/index.js';
 import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   EXPIRY_MS_MAX,
@@ -125,8 +124,7 @@ const DIGEST_DIGITS = 16;
 function digestOfFound(c: CommandContext): string | null {
   if (c.foundLength > DIGESTED_BYTES_MAX) return null;
   c.chargeBytes(c.foundLength * DIGEST_COST);
-  const { valueBytes, valueStart, valueEnd } = c.state.found;
-  return digestText(xxh3(valueBytes, valueStart, valueEnd));
+  return digestText(xxh3(c.foundValue, 0, c.foundLength));
 }
 
 function digestText(digest: bigint): string {
@@ -159,16 +157,11 @@ function holds(c: CommandContext, exists: boolean, condition: Option, comparedAt
     const digest = digestOfFound(c);
     return digest === null ? null : (digest === textOf(args, comparedAt).toLowerCase()) === wantsEqual;
   }
-  const { valueBytes, valueStart, valueEnd } = c.state.found;
-  c.chargeBytes(Math.min(c.foundLength, lengthOf(args, comparedAt)));
-  const isEqual = equalBytes(
-    valueBytes,
-    args.bytes,
-    valueStart,
-    valueEnd,
-    args.start(comparedAt),
-    args.end(comparedAt),
-  );
+  const length = c.foundLength;
+  c.chargeBytes(Math.min(length, lengthOf(args, comparedAt)));
+  const isEqual =
+    length === lengthOf(args, comparedAt) &&
+    equalBytes(c.foundValue, args.bytes, 0, length, args.start(comparedAt), args.end(comparedAt));
   return isEqual === wantsEqual;
 }
 
@@ -260,7 +253,7 @@ function finishSet(
   isMet: boolean | null,
 ): RemainingWork {
   if (isMet === null) return putError(c.out, KvError.valueTooLong);
-  if (returnsOld && exists && c.state.found.type !== STRING_TYPE) throw WRONG_TYPE;
+  if (returnsOld && exists && !isStringType(c.state.found.type)) throw WRONG_TYPE;
   let rest: RemainingWork = undefined;
   if (returnsOld && exists) rest = c.putFoundRange();
   else if (returnsOld || !isMet) putNil(c.out);
@@ -412,8 +405,7 @@ const digits = new Uint8Array(INT64_TEXT_BYTES_MAX);
 
 function incrementBy(c: CommandContext, delta: number | bigint): void {
   const exists = c.findString(1);
-  const { valueBytes, valueStart, valueEnd } = c.state.found;
-  const present = exists ? parseInt64(valueBytes, valueStart, valueEnd) : 0;
+  const present = exists ? c.foundInteger : 0;
   if (present === null) return putError(c.out, KvError.notInteger);
   const sum = addInt64(present, delta);
   if (sum === null) return putError(c.out, KvError.overflow);
@@ -593,6 +585,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...STRING,
     id: 2,
     name: 'set',
+    compressed: { id: 30, valueOffset: 1 },
     arity: -3,
     flags: ['write', 'denyoom'],
     keys: [key(1, 'RW access update variable_flags')],
@@ -608,6 +601,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...WRITE,
     id: 3,
     name: 'setnx',
+    compressed: { id: 31, valueOffset: 1 },
     arity: 3,
     keys: [key(1, 'OW insert')],
     leastGrowth: storesIfAbsent,
@@ -620,6 +614,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...SETEX,
     id: 4,
     name: 'setex',
+    compressed: { id: 32, valueOffset: 2 },
     since: '2.0.0',
     summary: 'Set the value of a key, and its time to live in seconds',
     run: (c) => runSetex(c, 'ex'),
@@ -628,6 +623,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...SETEX,
     id: 5,
     name: 'psetex',
+    compressed: { id: 33, valueOffset: 2 },
     since: '2.6.0',
     summary: 'Set the value of a key, and its time to live in milliseconds',
     run: (c) => runSetex(c, 'px'),
@@ -636,6 +632,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...WRITE,
     id: 6,
     name: 'getset',
+    compressed: { id: 34, valueOffset: 1 },
     arity: 3,
     leastGrowth: storesAll,
     summary: 'Set the value of a key, and get the previous one',
@@ -693,6 +690,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...MSET,
     id: 10,
     name: 'mset',
+    compressed: { id: 35, valueOffset: 1 },
     keys: [keysFrom(1, 'OW update', 2)],
     tips: ['request_policy:multi_shard', 'response_policy:all_succeeded'],
     leastGrowth: storesAll,
@@ -705,6 +703,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...MSET,
     id: 11,
     name: 'msetnx',
+    compressed: { id: 36, valueOffset: 1 },
     keys: [keysFrom(1, 'OW insert', 2)],
     // A client that split it by shard could set some of the keys although another one exists.
     tips: [],
@@ -753,6 +752,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...WRITE,
     id: 17,
     name: 'append',
+    editsString: true,
     arity: 3,
     keys: [key(1, 'RW insert')],
     since: '2.0.0',
@@ -778,6 +778,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...STRING,
     id: 21,
     name: 'setrange',
+    editsString: true,
     arity: 4,
     flags: ['write', 'denyoom'],
     keys: [key(1, 'RW update')],
@@ -835,6 +836,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...WRITE,
     id: 26,
     name: 'compare-and-set',
+    compressed: { id: 37, valueOffset: 1 },
     isInternal: true,
     arity: -4,
     // Version 0 means that the key is absent.
@@ -857,6 +859,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     ...MSET,
     id: 29,
     name: 'msetex',
+    compressed: { id: 38, valueOffset: 1 },
     arity: -4,
     flags: ['write', 'denyoom', 'movablekeys'],
     keys: [countedKeys(1, 'OW update', 2)],

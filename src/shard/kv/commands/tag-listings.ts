@@ -3,6 +3,7 @@
  * Unlike reads of the values, it doesn't count as a use of them.
  */
 import {
+  ENVELOPE_BYTES_MAX,
   isFlagTtl,
   isMarkerKey,
   markerKindOf,
@@ -10,10 +11,11 @@ import {
   type ByteWriter,
 } from '../../../foundation/base/index.js';
 import { putBytes } from '../../protocol/index.js';
-import { STRING_TYPE, type StoredItem } from '../../store/index.js';
+import { isStringType, STRING_TYPE, type StoredItem } from '../../store/index.js';
+import type { CommandContext } from './command-context.js';
 
-/** Appends what the page lists for this item, and returns how many keys that is. */
-type Listing = (item: StoredItem, nowMs: number, out: ByteWriter) => number;
+/** Appends what the page lists for the item that the scan has found, and returns how many keys that is. */
+type Listing = (c: CommandContext, out: ByteWriter) => number;
 
 /** The values of `TagListing` in proto/quorate/v1/cache.proto. */
 const TagListing = { used: 1, endless: 2, flagged: 3 } as const;
@@ -21,10 +23,12 @@ const TagListing = { used: 1, endless: 2, flagged: 3 } as const;
 /** A scan's type code for a listing is this minus the listing's number. */
 const LISTING_TYPES_FROM = -16;
 
-function listUsed(item: StoredItem, _nowMs: number, out: ByteWriter): number {
-  if (item.type !== STRING_TYPE || isMarkerKey(item.keyBytes, item.keyStart, item.keyEnd)) return 0;
+function listUsed(c: CommandContext, out: ByteWriter): number {
+  const item = c.state.found;
+  if (!isStringType(item.type) || isMarkerKey(item.keyBytes, item.keyStart, item.keyEnd)) return 0;
   if (item.isCold) return listKey(item, out);
-  const markers = markersOfValue(item.valueBytes, item.valueStart, item.valueEnd);
+  const head = c.foundRange(0, Math.min(c.foundLength, ENVELOPE_BYTES_MAX));
+  const markers = markersOfValue(head, 0, head.length);
   for (const marker of markers) putBytes(out, marker);
   return markers.length;
 }
@@ -47,12 +51,13 @@ const LISTINGS = new Map<number, Listing>([
   [TagListing.used, listUsed],
   [
     TagListing.endless,
-    (item, _, out) => (item.expiryMs === 0 && isProtectedMarker(item) ? listKey(item, out) : 0),
+    ({ state: { found } }, out) =>
+      found.expiryMs === 0 && isProtectedMarker(found) ? listKey(found, out) : 0,
   ],
   [
     TagListing.flagged,
-    (item, nowMs, out) =>
-      isFlagTtl(item.expiryMs - nowMs) && isProtectedMarker(item) ? listKey(item, out) : 0,
+    ({ state: { found }, request }, out) =>
+      isFlagTtl(found.expiryMs - request.nowMs) && isProtectedMarker(found) ? listKey(found, out) : 0,
   ],
 ]);
 

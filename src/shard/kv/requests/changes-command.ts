@@ -26,7 +26,7 @@ import {
 import { EventKind, FeedEvents } from '../feed/feed-events.js';
 import type { ChangeFeed, FeedSlotMigration, FeedPosition } from '../feed/feed.js';
 import type { ShardState } from '../state/shard-state.js';
-import { STRING_TYPE, type StoredItem } from '../../store/index.js';
+import { isStringType, plainLengthOf, plainRangeOf, type StoredItem } from '../../store/index.js';
 import type { CommandContext, LocalState } from '../commands/command-context.js';
 
 /** Maximum feed bytes that one command scans, which is a few thousand events. */
@@ -204,10 +204,10 @@ function putValueOf(state: ShardState, event: FeedEvents | null, out: ByteWriter
     databases.findVersion(event.hash, event.version, found, (database) =>
       isEventKey(database, found, event),
     ) >= 0 &&
-    found.type === STRING_TYPE &&
-    found.valueEnd - found.valueStart <= VALUE_BYTES_MAX;
+    isStringType(found.type) &&
+    plainLengthOf(found) <= VALUE_BYTES_MAX;
   out.u8(hasValue ? 1 : 0);
-  if (hasValue) putValue(out, found.valueBytes, found.valueStart, found.valueEnd);
+  if (hasValue) putValue(out, plainRangeOf(found));
 }
 
 function isEventKey(

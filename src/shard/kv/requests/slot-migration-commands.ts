@@ -43,6 +43,7 @@ import {
 import {
   chargeLimit,
   chargeOfItem,
+  COMPRESSED_STRING_TYPE,
   Forest,
   HashWalk,
   Item,
@@ -60,6 +61,7 @@ import { stepsForBytes, stepsForRemoval, type Pausable } from '../../compute/ind
 import { KeyLinks } from '../state/key-links.js';
 import { MARKER_LEASE_MS, readMarkerFields } from '../state/key-watches.js';
 import { LOCK_CONFLICT } from '../lock-table.js';
+import { hasCompressedShape } from '../../../foundation/base/compression/index.js';
 
 /**
  * The most items that one `dropOrphans` visits, and how many of them may be cold (moved to disk). Both limits affect
@@ -263,7 +265,8 @@ function receiveRecord(state: ShardState, r: ByteReader): void {
   if (incoming.version === 0) throw malformed('version of a record');
   if (kind === RecordKind.put) {
     const isPacked = valueType?.canPack === true && r.remaining > 0 && r.remaining <= PACKED_BYTES_MAX;
-    if (type !== STRING_TYPE && !isPacked) throw malformed('value of a record');
+    const isCompressed = type === COMPRESSED_STRING_TYPE && hasCompressedShape(buffer, r.position, r.end);
+    if (type !== STRING_TYPE && !isPacked && !isCompressed) throw malformed('value of a record');
     incoming.setValue(buffer, r.position, r.end);
     incoming.type = type;
     return void state.storeArriving(Origin.migration);

@@ -74,7 +74,14 @@ type Reads =
   | 'isLive'
   | 'scan'
   | 'earnForScans';
-type Sizes = 'charge' | 'leases' | 'hasRoomForResults' | 'valueLengthOf' | 'hasRoomInMemory' | 'roomToKeep';
+type Sizes =
+  | 'charge'
+  | 'leases'
+  | 'hasRoomForResults'
+  | 'valueLengthOf'
+  | 'decompressedLengthOf'
+  | 'hasRoomInMemory'
+  | 'roomToKeep';
 type ItemWrites =
   | 'putDraft'
   | 'arriving'

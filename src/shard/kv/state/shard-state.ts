@@ -36,6 +36,7 @@ import {
   chargeLimit,
   COLD_ITEM_CHARGE_BYTES,
   ColdTier,
+  COMPRESSED_STRING_TYPE,
   endMsOf,
   EXPIRING_HASH_TYPE,
   Item,
@@ -47,6 +48,7 @@ import {
   nextExpiryMsOf,
   NO_BUDGET,
   PIECE_BYTES,
+  plainLengthOf,
   SEGMENT_BYTES,
   typeNameOf,
   visitExpiredFields,
@@ -54,9 +56,9 @@ import {
   type ColdTierDeps,
   type Evictor,
   type Forest,
+  type Lifetime,
   type StoredItem,
   type Table,
-  type Lifetime,
 } from '../../store/index.js';
 import {
   DATABASE_COUNT,
@@ -676,12 +678,19 @@ export class ShardState {
     return this.databases.toRead(database).find(hash, bytes, start, end, this.found, false);
   }
 
-  /** The length of the key's value, or 0 if the key is absent. Leaves `database` selected. */
+  /** The stored length of the key's value, or 0 if the key is absent. Leaves `database` selected. */
   valueLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
     const { found } = this;
     if (database >= DATABASE_COUNT) return 0;
     this.select(database, true);
     return this.find(bytes, start, end, this.timestampMs) ? found.valueEnd - found.valueStart : 0;
+  }
+
+  /** The plain length of the key's value if that is compressed and in memory, and otherwise 0. Leaves `database` selected. */
+  decompressedLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
+    const { found } = this;
+    const isInMemory = this.valueLengthOf(database, bytes, start, end) > 0 && !found.isCold;
+    return isInMemory && found.type === COMPRESSED_STRING_TYPE ? plainLengthOf(found) : 0;
   }
 
   /** Whether the item in `found` is not expired, by the same rule as in `find`. */

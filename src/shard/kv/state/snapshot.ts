@@ -67,6 +67,8 @@ import {
 } from '../../../foundation/base/index.js';
 import type { SnapshotLoader, SnapshotSource } from '../../../foundation/ports/index.js';
 import {
+  COMPRESSED_STRING_TYPE,
+  defragmentAfterSlice,
   Digest,
   emptyRecordView,
   Forest,
@@ -74,7 +76,6 @@ import {
   Item,
   LargeBuffer,
   PACKED_BYTES_MAX,
-  defragmentAfterSlice,
   reclaimAfterWork,
   STRING_TYPE,
   Tree,
@@ -265,6 +266,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     readonly buffer: LargeBuffer;
     readonly keyLength: number;
     readonly length: number;
+    readonly type: number;
     readonly database: number;
     readonly isCold: boolean;
   } | null = null;
@@ -473,10 +475,9 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const type = valueLength < HAS_TYPE ? STRING_TYPE : reader.u8();
     if (valueLength >= HAS_TYPE) {
       valueLength -= HAS_TYPE;
-      rejectIf(
-        valueTypeWithCode(type) === undefined || valueLength > PACKED_BYTES_MAX,
-        `value of type ${type}`,
-      );
+      const isCollection = valueTypeWithCode(type) !== undefined && valueLength <= PACKED_BYTES_MAX;
+      const isCompressed = type === COMPRESSED_STRING_TYPE && valueLength > 0;
+      if (!isCollection && !isCompressed) rejectIf(true, `value of type ${type}`);
     }
     const start = reader.position;
     reader.skip(keyLength);
@@ -486,7 +487,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
       const length = keyLength + valueLength;
       const buffer = new LargeBuffer(length);
       buffer.write(0, reader.buffer, start, reader.position);
-      this.longString = { buffer, keyLength, length, database: state.database, isCold: item.isCold };
+      this.longString = { buffer, keyLength, length, type, database: state.database, isCold: item.isCold };
       return this.readLongString(reader, state);
     }
     reader.skip(valueLength);
@@ -516,7 +517,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
   /** Reads as much of the long string as the chunk has, and adds it once it is complete. */
   private readLongString(reader: ByteReader, state: ShardState): void {
     if (this.longString === null) return;
-    const { buffer, keyLength, length, database, isCold } = this.longString;
+    const { buffer, keyLength, length, type, database, isCold } = this.longString;
     rejectIf(
       database !== state.database || isCold !== this.item.isCold,
       'a string continues in another table',
@@ -527,6 +528,7 @@ export class KvSnapshotLoader implements SnapshotLoader {
     const { bytes, start } = buffer;
     this.item.setKey(bytes, start, start + keyLength);
     this.item.setValue(bytes, start + keyLength, start + length);
+    this.item.type = type;
     this.key.buffer = buffer;
     this.addKey(state, this.key);
     this.key.buffer = undefined;

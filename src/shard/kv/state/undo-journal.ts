@@ -17,9 +17,9 @@ import type { ChangeFeed } from '../feed/feed.js';
 import type { ShardRules } from '../rules/shard-rules.js';
 import {
   ForestHistory,
+  isStringType,
   Item,
   SMALL_BYTES_MAX,
-  STRING_TYPE,
   type Forest,
   type Table,
 } from '../../store/index.js';
@@ -135,7 +135,7 @@ export class UndoJournal {
 
   /** Whether the item is a collection whose key was saved since the newest savepoint, and so needn't be saved again. */
   private hasSaved(item: Item): boolean {
-    return item.type !== STRING_TYPE && item.version > this.savepointVersion;
+    return !isStringType(item.type) && item.version > this.savepointVersion;
   }
 
   /**

@@ -325,7 +325,7 @@ function storeOwnKey(c: CommandContext, inner: CommandContext, key: ScratchKey, 
   c.checkLease(inner.state.found, expiryMs, existed);
   if (existed && key.change === 'expiry') return state.putFoundWithExpiry(expiryMs);
   state.isDraining = inner.state.isDraining;
-  const addedBytes = c.addedBytesOf(inner.foundLength, existed);
+  const addedBytes = c.addedBytesOf(inner.storedLength, existed);
   const mayGoToDisk = state.rules.hasTier && inner.state.found.forest === null;
   if (
     addedBytes > 0 &&

@@ -10,8 +10,14 @@ import { copyWords, type ViewedBytes } from './word-copy.js';
 /** No item in memory has this position. */
 const COLD_POSITION = -1;
 
-/** `Item.type` of a string. The other codes are those of `ValueType`. */
+/** `Item.type` of a plain string. The codes of collections are those of `ValueType`. */
 export const STRING_TYPE = 0;
+/** `Item.type` of a string whose value has the form of foundation/base/compression/compressed-string.ts. */
+export const COMPRESSED_STRING_TYPE = 8;
+
+export function isStringType(type: number): boolean {
+  return type === STRING_TYPE || type === COMPRESSED_STRING_TYPE;
+}
 
 /**
  * The bytes charged for an item in addition to its key and value. They cover its header, its index entry and its share

@@ -3,6 +3,7 @@
  * (docs/design/data.md#the-allocator). These functions may move any table's bytes, so they invalidate every `Item` and
  * `RecordView`, except for views of pinned buffers (large-buffers.ts).
  */
+import { PLAIN_BLOCKS } from '../strings/plain-blocks.js';
 import { DEFRAG_WORK_RATIO, SHARED_ARENAS, SHARED_FRAMES } from './arenas.js';
 import { reclaimPages } from './pages.js';
 import { forgetPages } from './tree.js';
@@ -100,6 +101,7 @@ function compactIdleTables(): boolean {
  */
 export function reclaimFreedMemory(): boolean {
   SHARED_ARENAS.onPoll();
+  PLAIN_BLOCKS.onPoll();
   const isCompacting = UNTIDY_TABLES.size > 0 && compactIdleTables();
   let steps = 0;
   while (steps < POLL_STEPS && reclaimStep()) steps++;

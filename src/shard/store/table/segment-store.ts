@@ -652,7 +652,7 @@ const NO_VIEW = new DataView(new ArrayBuffer(0));
  *   version       2, 3 or 4 bytes: difference from the version of the segment's first item, in offset binary;
  *                 7 bytes: the version itself
  *   key length    1 byte if below 128, else 2; omitted if the segment's first item has the same length
- *   value length  like the key length; for a packed collection, always 2 bytes with bit 14 set, then u8 type
+ *   value length  like the key length; unless it is a plain string, always 2 bytes with bit 14 set, then u8 type
  *   expiry        in ms, if any: 5 bytes counted from 2020; 8 bytes starting with 0xff if outside 2020 to late 2054
  *   key | value
  *

@@ -1,6 +1,6 @@
 /** All data types except strings, by their codes and names. */
 import { must, type CollectionType } from '../../../foundation/base/index.js';
-import { STRING_TYPE } from '../table/item.js';
+import { COMPRESSED_STRING_TYPE, STRING_TYPE } from '../table/item.js';
 import type { ValueType } from './collection.js';
 import { LIST } from './list.js';
 import { EXPIRING_HASH, HASH, SET, STAGED_HASH } from './members.js';
@@ -9,8 +9,9 @@ import { STREAM } from './stream.js';
 
 const VALUE_TYPES: readonly ValueType[] = [LIST, HASH, SET, SORTED_SET, STREAM, EXPIRING_HASH, STAGED_HASH];
 
-/** Maps the codes of all forms of a hash to `HASH.code`, and leaves other codes as they are. */
+/** Maps the codes of all forms of a hash to `HASH.code`, and those of a string to `STRING_TYPE`. */
 export function baseTypeOf(code: number): number {
+  if (code === COMPRESSED_STRING_TYPE) return STRING_TYPE;
   return code === EXPIRING_HASH.code || code === STAGED_HASH.code ? HASH.code : code;
 }
 

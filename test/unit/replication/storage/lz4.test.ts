@@ -8,7 +8,7 @@ import { MetricsRegistry, Prng } from '../../../../src/foundation/base/index.js'
 import { systemClock, systemTimers } from '../../../../src/adapters/index.js';
 import { crc32 } from '../../../../src/adapters/hashes.js';
 import { lz4Compressor, lz4CompressorWithThread } from '../../../../src/adapters/disk/lz4.js';
-import { compressBlock } from '../../../../src/adapters/disk/lz4-block.js';
+import { compressBlock } from '../../../../src/foundation/base/compression/index.js';
 import { Lz4Thread } from '../../../../src/adapters/disk/lz4-thread.js';
 import { nodeFiles } from '../../../../src/adapters/disk/node-files.js';
 import type { Compressor } from '../../../../src/foundation/ports/index.js';

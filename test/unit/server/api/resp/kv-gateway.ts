@@ -224,6 +224,7 @@ export class KvGateway implements ShardDispatcher {
       map,
       dispatcher: this,
       onMapChange: () => undefined,
+      compression: { bytesMin: Infinity, allows: () => false },
       entropy: { u32: () => 1 },
       clusterId: () => 'test',
       sessionClock: { nowMs: () => this.nowMs, atMs: () => this.nowMs, allows: () => true },

@@ -10,8 +10,12 @@ const SAMPLE_BYTES = 4096;
 const SAMPLE_COUNT = 3;
 const SAMPLED_BYTES_MIN = 64 * 1024;
 const SAVING_MIN = 1 / 16;
+/** This many random bytes have about 162 different values, and text has fewer than 100. */
+const PROBED_BYTES = 256;
+const RANDOM_VALUES_MIN = 140;
 
 const hashTable = new Uint32Array(HASH_TABLE_SIZE);
+const seenValues = new Uint8Array(256);
 const sampleBlock = new Uint8Array(blockBytesMax(SAMPLE_BYTES));
 
 export function blockBytesMax(plainBytes: number): number {
@@ -24,13 +28,44 @@ export function compressBlock(plain: Uint8Array, block: Uint8Array): number {
 }
 
 export function isWorthCompressing(plain: Uint8Array): boolean {
-  if (plain.length < SAMPLED_BYTES_MIN) return true;
+  if (plain.length < SAMPLED_BYTES_MIN) return !looksRandom(plain);
   for (let i = 0; i < SAMPLE_COUNT; i++) {
     const start = Math.floor(((i + 0.5) * plain.length) / SAMPLE_COUNT);
     const blockBytes = compressBlock(plain.subarray(start, start + SAMPLE_BYTES), sampleBlock);
+    sampleBlock.fill(0, 0, blockBytes);
     if (blockBytes > 0 && blockBytes <= (1 - SAVING_MIN) * SAMPLE_BYTES) return true;
   }
   return false;
+}
+
+/** Tells encrypted and compressed bytes from the rest, in far less time than a sample takes. */
+function looksRandom(plain: Uint8Array): boolean {
+  const step = Math.floor(plain.length / PROBED_BYTES);
+  let valueCount = 0;
+  seenValues.fill(0);
+  for (let i = 0; i < PROBED_BYTES && step > 0; i++) {
+    const value = plain[i * step] as number;
+    valueCount += 1 - (seenValues[value] as number);
+    seenValues[value] = 1;
+  }
+  return valueCount >= RANDOM_VALUES_MIN;
+}
+
+/**
+ * Fills `plain` from a block that was checked when it entered the cluster. Any other block gives the same wrong bytes
+ * on every node, which include nothing that `plain` held before.
+ */
+export function decompressTrustedBlock(block: Uint8Array, plain: Uint8Array): void {
+  lz4js.decompressBlock(block, plain.fill(0), 0, block.length, 0);
+}
+
+/** The number of bytes that an untrusted block holds, or -1 if it is malformed or holds more than `bytesMax`. */
+export function plainLengthOfBlock(block: Uint8Array, bytesMax: number): number {
+  try {
+    return checkBlock(block, 0, block.length, 0, bytesMax);
+  } catch {
+    return -1;
+  }
 }
 
 /** Decompresses the untrusted block `packed[from, end)` into `plain` at offset `at`, and returns the offset after it. */
@@ -48,9 +83,9 @@ export function decompressBlock(
 /**
  * Throws unless the block `packed[from, end)`, decompressed to offset `at`, stays within its input and output. lz4js
  * does no bounds checks, and would spend seconds on a block that claims to hold a gigabyte. A block is a list of
- * sequences, each with a token, literals and a match distance.
+ * sequences, each with a token, literals and a match distance. Returns the offset after the block's output.
  */
-function checkBlock(packed: Uint8Array, from: number, end: number, at: number, plainBytes: number): void {
+function checkBlock(packed: Uint8Array, from: number, end: number, at: number, plainBytes: number): number {
   while (from < end) {
     const token = packed[from++] as number;
     let literals = token >>> 4;
@@ -59,7 +94,7 @@ function checkBlock(packed: Uint8Array, from: number, end: number, at: number, p
     from += literals;
     at += literals;
     if (at > plainBytes) throw new Error(`LZ4 frame holds more than ${plainBytes} bytes`);
-    if (from === end) return; // the last sequence has no match
+    if (from === end) return at; // the last sequence has no match
     if (from + 2 > end) break;
     const distance = (packed[from++] as number) | ((packed[from++] as number) << 8);
     if (distance === 0 || distance > at)
