@@ -5,7 +5,7 @@
  * An entry keeps the compressed block too, and is used only if that is equal. So nothing has to be invalidated, and no
  * result can depend on the cache, even though versions repeat between shards and after a rollback.
  */
-import { EMPTY_BYTES } from '../../../foundation/base/index.js';
+import { EMPTY_BYTES, equalBytes } from '../../../foundation/base/index.js';
 import { decompressBlockInto } from '../../../foundation/base/compression/index.js';
 
 const MIB = 1024 * 1024;
@@ -49,7 +49,7 @@ export class PlainBlocks {
     if (
       found !== undefined &&
       found.end - found.plainStart === plainLength &&
-      Buffer.compare(this.ring.subarray(found.start, found.plainStart), stored) === 0
+      equalWords(this.ring.subarray(found.start, found.plainStart), stored)
     )
       return this.ring.subarray(found.plainStart, found.end);
     const { start, plainStart, end } = this.add(id, stored.length, plainLength);
@@ -102,6 +102,19 @@ export class PlainBlocks {
     if (this.oldest === null) this.newest = null;
     return entry.end - entry.start;
   }
+}
+
+/** Like `equalBytes`, but four times as fast for long arrays. */
+function equalWords(a: Uint8Array, b: Uint8Array): boolean {
+  const { length } = a;
+  if (length !== b.length) return false;
+  const [first, second] = [
+    new DataView(a.buffer, a.byteOffset, length),
+    new DataView(b.buffer, b.byteOffset, length),
+  ];
+  let at = 0;
+  for (; at + 4 <= length; at += 4) if (first.getInt32(at, true) !== second.getInt32(at, true)) return false;
+  return equalBytes(a, b, at, length, at, length);
 }
 
 /** Shared by all tables of the process. */
