@@ -20,6 +20,8 @@ import {
 export const BLOCK_BYTES = 64 * 1024;
 /** A shorter string stays plain. It would save little, and most are read too often for that. */
 export const COMPRESSED_BYTES_MIN = 1024;
+/** With this as the minimum, which is only for tests, even a string that doesn't shrink is compressed. */
+export const COMPRESS_ALL = 1;
 /** A longer string stays plain, because some commands decompress a string without pausing. */
 export const COMPRESSED_BYTES_MAX = 16 * 1024 * 1024;
 /** A string stays plain unless it shrinks by this share. */
@@ -35,18 +37,23 @@ const block = new Uint8Array(blockBytesMax(BLOCK_BYTES));
 export function mayCompress(plain: Uint8Array, bytesMin = COMPRESSED_BYTES_MIN): boolean {
   const { length } = plain;
   if (length < bytesMin || length > COMPRESSED_BYTES_MAX) return false;
-  return !isLeaseValue(plain, 0, length) && !isResultValue(plain, 0, length) && isWorthCompressing(plain);
+  if (isLeaseValue(plain, 0, length) || isResultValue(plain, 0, length)) return false;
+  return bytesMin === COMPRESS_ALL || isWorthCompressing(plain);
 }
 
 /**
  * Appends the compressed form of a string that passed `mayCompress`, and yields each block's plain length. Returns false,
  * and leaves `w` as it was, if that saves too little.
  */
-export function* compress(w: ByteWriter, plain: Uint8Array): Generator<number, boolean> {
+export function* compress(
+  w: ByteWriter,
+  plain: Uint8Array,
+  bytesMin = COMPRESSED_BYTES_MIN,
+): Generator<number, boolean> {
   const start = w.length;
   const blockCount = blockCountOf(plain.length);
   const blocksAt = start + WORD_BYTES * (1 + blockCount);
-  const endMax = start + (1 - SAVING_MIN) * plain.length;
+  const endMax = bytesMin === COMPRESS_ALL ? Infinity : start + (1 - SAVING_MIN) * plain.length;
   w.u32(plain.length);
   w.reserve(WORD_BYTES * blockCount);
   w.length = blocksAt;
@@ -93,7 +100,7 @@ export function hasCompressedShape(bytes: Uint8Array, start: number, end: number
   const plainLength = end - start > WORD_BYTES ? plainLengthAt(bytes, start) : 0;
   const blockCount = blockCountOf(plainLength);
   const blocksAt = start + WORD_BYTES * (1 + blockCount);
-  if (plainLength <= end - start || plainLength > COMPRESSED_BYTES_MAX || blocksAt > end) return false;
+  if (plainLength === 0 || plainLength > COMPRESSED_BYTES_MAX || blocksAt > end) return false;
   let from = 0;
   for (let i = 0; i < blockCount; i++) {
     const to = readU32(bytes, start + WORD_BYTES * (1 + i));

@@ -95,7 +95,7 @@ export function* compressRequest(
     const lengthBefore = w.length;
     yield* copy(w, request, copiedTo, call.start);
     const callAt = w.length;
-    if (yield* compressCall(w, request, call)) {
+    if (yield* compressCall(w, request, call, bytesMin)) {
       if (call.start > 0) w.putU32(callAt - NESTED_LENGTH_BYTES, w.length - callAt);
       copiedTo = call.end;
     } else w.length = lengthBefore;
@@ -104,15 +104,21 @@ export function* compressRequest(
   return copiedTo > 0;
 }
 
-function* compressCall(w: ByteWriter, request: Uint8Array, call: CallToCompress): Generator<number, boolean> {
-  const lengthMax = w.length + call.end - call.start;
+function* compressCall(
+  w: ByteWriter,
+  request: Uint8Array,
+  call: CallToCompress,
+  bytesMin: number,
+): Generator<number, boolean> {
+  let hasCompressed = false;
   let copiedTo = operandsAt(request, call.start) + COMMAND_ID_BYTES;
   w.bytes(request, call.start, copiedTo - COMMAND_ID_BYTES);
   w.u16(call.compressedId);
   for (const { start, end, isWanted } of call.values) {
     w.bytes(request, copiedTo, start);
     const valueAt = w.length;
-    if (!isWanted || !(yield* compress(w, request.subarray(start, end)))) {
+    if (isWanted && (yield* compress(w, request.subarray(start, end), bytesMin))) hasCompressed = true;
+    else {
       // Copying a lone plain value would only give a request that is thrown away.
       if (call.values.length === 1) return false;
       w.u32(0);
@@ -122,7 +128,7 @@ function* compressCall(w: ByteWriter, request: Uint8Array, call: CallToCompress)
     copiedTo = end;
   }
   yield* copy(w, request, copiedTo, call.end);
-  return w.length < lengthMax;
+  return hasCompressed;
 }
 
 /** Copying takes about an eighth of the time of compressing, if the memory is new. */
