@@ -151,7 +151,7 @@ function Rules(): VNode {
           name: 'rule',
           label: 'Rule',
           value: rule?.value ?? '',
-          hint: 'For example: ttl=30m max-memory=1gb evict=never',
+          hint: 'For example: ttl=30m max-memory=1gb evict=never compress=off',
         },
       ],
       confirm: 'Save rule',

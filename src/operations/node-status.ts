@@ -63,9 +63,14 @@ export function ruleReportsOf(statuses: readonly (StatusResponse | null)[]): Rul
 
 /** A rule's usage across the cluster. Ignores reports from nodes that still have an older version of the rule. */
 export function usageOf(rule: PrefixRule, reports: readonly RuleReport[]): RuleReport {
-  const isSame = (other: PrefixRule): boolean =>
-    other.pattern === rule.pattern && describeRule(other) === describeRule(rule);
-  return sumOfReports(rule, reports.filter(isSame));
+  return sumOfReports(rule, reportsOn(rule, reports));
+}
+
+/** One report for each node that has the rule's current version. */
+export function reportsOn(rule: PrefixRule, reports: readonly RuleReport[]): RuleReport[] {
+  return reports.filter(
+    (other) => other.pattern === rule.pattern && describeRule(other) === describeRule(rule),
+  );
 }
 
 /** Formats the rule as arguments for `quorate rules set`. */

@@ -5,10 +5,11 @@ import { QuorateError } from '../../foundation/base/errors/index.js';
 import { describeDurationMs } from '../../foundation/base/units/index.js';
 import { orFailure } from '../../operations/cluster.js';
 import { shardsWithSlots } from '../../operations/health.js';
-import { ruleArguments, ruleReportsOf, usageOf } from '../../operations/node-status.js';
+import { reportsOn, ruleArguments, ruleReportsOf, usageOf } from '../../operations/node-status.js';
 import { bytesText, count } from '../../operations/text.js';
 import type { StatusResponse } from '../../foundation/ports/index.js';
 import {
+  concernsShards,
   describeRule,
   readRule,
   RULE_SETTING,
@@ -27,6 +28,7 @@ interface SetOptions {
   readonly evict?: string;
   readonly redeliver?: true;
   readonly ordered?: true;
+  readonly compress?: string;
 }
 
 const PATTERN_HELP = "a prefix followed by *, in quotes: 'session:*'";
@@ -36,7 +38,8 @@ A rule applies to new and existing keys in all databases. It completely replaces
 With --max-disk, the least used keys move to disk when the prefix or the node runs out of memory, and move back when they
 are accessed. Writes are then rejected, or keys evicted, only once the disk limit is reached too (docs/guides/cold-tier.md).
 With --redeliver, a popped element is requeued if the client's node crashes before confirming that it sent the reply.
-A job may then run twice, but a node failure can't lose it (docs/guides/rules.md).`;
+A job may then run twice, but a node failure can't lose it (docs/guides/rules.md).
+With --compress off, values that are written from now on are stored uncompressed. Existing values stay as they are.`;
 
 export function define(rules: Command, { cluster }: CommandSetup): void {
   cluster.define(
@@ -55,6 +58,7 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
         "quorate rules set 'lock:*' --evict never",
         "quorate rules set 'queue:*' --evict never --redeliver",
         "quorate rules set 'event:*' --ordered",
+        "quorate rules set 'secret:*' --compress off",
         "quorate rules set 'page:*' --max-memory 1gb --max-disk 20gb --evict lfu",
       ],
       asks: true,
@@ -69,6 +73,10 @@ export function define(rules: Command, { cluster }: CommandSetup): void {
     .option('--evict <POLICY>', 'never, lfu, lru, or volatile-lru (lru among keys with a TTL)')
     .option('--redeliver', "requeue a popped element if the client's node crashes before it replies")
     .option('--ordered', 'index these keys for fast range scans, which takes extra memory')
+    .option(
+      '--compress <off>',
+      "don't compress these keys' values, so that their size reveals less about secrets",
+    )
     .addHelpText('after', SET_HELP);
   cluster
     .define(
@@ -89,7 +97,7 @@ async function readRules(run: CommandRun): Promise<PrefixRule[]> {
 async function set(
   run: CommandRun,
   pattern: string,
-  { ttl, maxMemory, maxDisk, evict, redeliver, ordered }: SetOptions,
+  { ttl, maxMemory, maxDisk, evict, redeliver, ordered, compress }: SetOptions,
 ): Promise<void> {
   const given = Object.entries({
     ttl,
@@ -98,6 +106,7 @@ async function set(
     evict,
     redeliver,
     ordered,
+    compress,
   }).filter(([, value]) => value !== undefined);
   const read = readRule(pattern, given.map((option) => option.join('=')).join(' '));
   if (!read.ok)
@@ -116,9 +125,9 @@ async function set(
   ]);
 }
 
-/** Describes how the new rule can delete keys that the previous rule kept. */
+/** Describes how the new rule can delete keys that the previous rule kept, or compress those that it kept plain. */
 function lossesOf(
-  { ttlMs, maxMemoryBytes, maxDiskBytes, evict, ordered }: PrefixRule,
+  { ttlMs, maxMemoryBytes, maxDiskBytes, evict, ordered, compress }: PrefixRule,
   former: PrefixRule | undefined,
 ): string[] {
   const losses: string[] = [];
@@ -133,6 +142,8 @@ function lossesOf(
     losses.push(
       "will be indexed, which causes evictions or rejected writes if the index doesn't fit in memory",
     );
+  if (compress === null && former?.compress === 'off')
+    losses.push('may be compressed when they are next written');
   return losses;
 }
 
@@ -164,12 +175,16 @@ async function list(run: CommandRun): Promise<void> {
   const hasQueues = rules.some(({ redeliver }) => redeliver);
   const ofQueues = hasQueues ? ['REDELIVER'] : [];
   const hasIndexes = rules.some(({ ordered }) => ordered);
+  const hasPlain = rules.some(({ compress }) => compress === 'off');
+  const stateOf = (rule: RuleReport): string =>
+    stateText(rule, shards, reportsOn(rule, reports).length, nodes.length);
   const head = [
     'PATTERN',
     'TTL',
     'EVICT',
     ...ofQueues,
     ...(hasIndexes ? ['INDEX'] : []),
+    ...(hasPlain ? ['COMPRESS'] : []),
     'LIMIT',
     'USED',
     'KEYS',
@@ -178,8 +193,11 @@ async function list(run: CommandRun): Promise<void> {
     'STATE',
   ];
   run.print(
-    { shards, rules },
-    alignColumns([head, ...rules.map((rule) => rowOf(rule, shards, hasTier, hasQueues, hasIndexes))]),
+    { shards, rules: stored.map((rule, i) => (concernsShards(rule) ? rules[i] : rule)) },
+    alignColumns([
+      head,
+      ...rules.map((rule) => [...rowOf(rule, { hasTier, hasQueues, hasIndexes, hasPlain }), stateOf(rule)]),
+    ]),
   );
 }
 
@@ -190,34 +208,39 @@ async function statusOf(run: CommandRun, id: number, address: string): Promise<S
   return null;
 }
 
-function rowOf(
-  rule: RuleReport,
-  shards: number,
-  hasTier: boolean,
-  hasQueues: boolean,
-  hasIndexes: boolean,
-): string[] {
-  const { ttlMs, maxMemoryBytes, maxDiskBytes, appliedShards, fullShards, indexingShards } = rule;
-  const applied = indexingShards > 0 ? `indexing in ${count(indexingShards, 'shard')}` : 'active';
-  const progress =
-    appliedShards < shards ? `active in ${appliedShards} of ${count(shards, 'shard')}` : applied;
+function stateText(rule: RuleReport, shards: number, informedNodes: number, nodes: number): string {
+  const { appliedShards, fullShards, indexingShards } = rule;
+  if (fullShards > 0) return `full in ${count(fullShards, 'shard')}`;
+  if (concernsShards(rule) && appliedShards < shards)
+    return `active in ${appliedShards} of ${count(shards, 'shard')}`;
+  if (rule.compress === 'off' && informedNodes < nodes)
+    return `active on ${informedNodes} of ${count(nodes, 'node')}`;
+  return indexingShards > 0 ? `indexing in ${count(indexingShards, 'shard')}` : 'active';
+}
+
+/** The columns that are shown only if a rule needs them. */
+type OptionalColumns = Readonly<Record<'hasTier' | 'hasQueues' | 'hasIndexes' | 'hasPlain', boolean>>;
+
+function rowOf(rule: RuleReport, { hasTier, hasQueues, hasIndexes, hasPlain }: OptionalColumns): string[] {
+  const { ttlMs, maxMemoryBytes, maxDiskBytes } = rule;
+  const counted = (text: string): string => (concernsShards(rule) ? text : '-');
   return [
     rule.pattern,
     ttlMs === null ? '-' : describeDurationMs(ttlMs),
     rule.evict ?? '-',
     ...(hasQueues ? [rule.redeliver ? 'yes' : '-'] : []),
     ...(hasIndexes ? [rule.ordered ? bytesText(rule.indexBytes) : '-'] : []),
+    ...(hasPlain ? [rule.compress ?? '-'] : []),
     maxMemoryBytes === null ? '-' : bytesText(maxMemoryBytes),
-    bytesText(rule.usedBytes),
-    String(rule.keys),
+    counted(bytesText(rule.usedBytes)),
+    counted(String(rule.keys)),
     ...(hasTier
       ? [
           maxDiskBytes === null ? '-' : bytesText(maxDiskBytes),
-          bytesText(rule.diskBytes),
-          String(rule.coldKeys),
+          counted(bytesText(rule.diskBytes)),
+          counted(String(rule.coldKeys)),
         ]
       : []),
     (maxMemoryBytes ?? maxDiskBytes) === null ? '-' : `${Math.round(100 * rule.fullestShardRatio)} %`,
-    fullShards > 0 ? `full in ${count(fullShards, 'shard')}` : progress,
   ];
 }

@@ -31,6 +31,7 @@ import { type MetaState, type MetaShard } from '../meta/index.js';
 import type { Clock } from '../../foundation/ports/index.js';
 import {
   clusterSettingsOf,
+  concernsShards,
   rulesOf,
   sumOfReports,
   type ClusterSettings,
@@ -63,6 +64,7 @@ export interface PrefixRulesDeps {
  */
 export class PrefixRules {
   private rules: readonly PrefixRule[] = [];
+  private shardRules: readonly Required<RuleOptions>[] = [];
   /** When to next compare a shard's rules with the cluster's current rules. Infinity if they are equal. */
   private compareAtMs = new WeakMap<ShardReplica, { readonly version: number; readonly atMs: MonoMs }>();
   private readonly rejectedAtMs = new WeakMap<Rule, MonoMs>();
@@ -77,7 +79,7 @@ export class PrefixRules {
     this.rejected = metrics.counter('rule_rejected_total', 'Writes rejected because their prefix was full');
     const ruleGauge = (name: string, help: string, of: (report: RuleReport) => number): void =>
       metrics.gauge(name, help, () =>
-        (this.scraped ??= this.reports()).map((report) => ({
+        (this.scraped ??= this.reports().filter(concernsShards)).map((report) => ({
           labels: { rule: report.pattern },
           value: of(report),
         })),
@@ -112,6 +114,7 @@ export class PrefixRules {
 
   onMap(state: MetaState): void {
     this.rules = rulesOf(state.settings);
+    this.shardRules = shardRulesOf(this.rules);
     this.compareAtMs = new WeakMap();
   }
 
@@ -120,7 +123,7 @@ export class PrefixRules {
     this.scraped = null;
     for (const replica of this.deps.host.shards()) {
       const applied = replica.kv.rules;
-      if (applied.isEmpty && this.rules.length === 0) continue;
+      if (applied.isEmpty && this.shardRules.length === 0) continue;
       for (const rule of applied.list) {
         if (rule.rejectedWrites === 0) continue;
         // Every replica rejects the same writes, so only the leader counts them.
@@ -140,7 +143,7 @@ export class PrefixRules {
     return this.rules.map((rule) =>
       sumOfReports(
         rule,
-        led.flatMap((replica) => this.reportOf(rule, replica) ?? []),
+        concernsShards(rule) ? led.flatMap((replica) => this.reportOf(rule, replica) ?? []) : [],
       ),
     );
   }
@@ -172,7 +175,7 @@ export class PrefixRules {
     if (applied.version >= mapVersion) return;
     const next = this.compareAtMs.get(replica);
     if (next?.version === applied.version && nowMs < next.atMs) return;
-    const rules = this.rules.map(ruleOptionsOf);
+    const rules = this.shardRules;
     const isEqual =
       rules.length === applied.list.length &&
       rules.every((wanted) => hasOptions(applied.withPrefix(wanted.prefix), wanted));
@@ -180,6 +183,10 @@ export class PrefixRules {
     if (isEqual) return;
     submitAlone(replica, (w) => encodeSetRules(w, { version: mapVersion, rules }));
   }
+}
+
+function shardRulesOf(rules: readonly PrefixRule[]): Required<RuleOptions>[] {
+  return rules.filter(concernsShards).map(ruleOptionsOf);
 }
 
 function ruleOptionsOf(rule: PrefixRule): Required<RuleOptions> {
@@ -203,7 +210,7 @@ function ruleOptionsOf(rule: PrefixRule): Required<RuleOptions> {
 export function settingsOfShard(state: MetaState, shard: MetaShard): ShardSettings {
   const { mapVersion: version, clusterVersion } = state;
   const { readOnly, workLimits } = clusterSettingsOf(state);
-  const rules = rulesOf(state.settings).map(ruleOptionsOf);
+  const rules = shardRulesOf(rulesOf(state.settings));
   const mode = { isOn: readOnly !== null, writer: readOnly?.writer ?? 0 };
   const commands: Uint8Array[] = [];
   const add = (encode: (w: ByteWriter) => void): void => {

@@ -21,7 +21,7 @@ import type { FollowerReads } from '../../shard/kv/index.js';
 import type { ClusterView } from '../membership/index.js';
 import type { MetaState } from '../meta/index.js';
 import type { CancelTimer, Clock, PeerNetwork, Timers } from '../../foundation/ports/index.js';
-import { clusterSettingsOf, rulesOf } from '../../foundation/settings/index.js';
+import { clusterSettingsOf, concernsShards, rulesOf } from '../../foundation/settings/index.js';
 import type { UseTable } from '../../shard/store/index.js';
 
 /**
@@ -64,7 +64,8 @@ export class UseExchange {
   }
 
   onMap(state: MetaState): void {
-    this.mayEvict = clusterSettingsOf(state).evictionPolicy !== 'none' || rulesOf(state.settings).length > 0;
+    this.mayEvict =
+      clusterSettingsOf(state).evictionPolicy !== 'none' || rulesOf(state.settings).some(concernsShards);
   }
 
   poll(nowMs: MonoMs): void {

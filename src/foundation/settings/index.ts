@@ -13,6 +13,7 @@ export * from './cluster-settings.js';
 export * from './declared.js';
 export * from './evicted-prefixes.js';
 export * from './leader-zones.js';
+export * from './plain-prefixes.js';
 export { applyOverrides, copySettings, isOverrideName, overrideConflict } from './overrides.js';
 export { RESTART_REASONS } from './restart-reasons.js';
 export { REMEMBERED, REMEMBERED_IF_STRICTER } from './stored-flags.js';

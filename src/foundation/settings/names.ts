@@ -241,7 +241,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
     'repeated',
     'PATTERN,OPTION=VALUE',
     'a prefix rule that a new cluster starts with; can be repeated. "rows:*,evict=lfu" makes a cache that evicts only the keys that start with rows:. ' +
-      'The options are evict, ttl, max-memory, max-disk, redeliver=true and ordered=true; ' +
+      'The options are evict, ttl, max-memory, max-disk, redeliver=true, ordered=true and compress=off; ' +
       'give every node the same rules, and change them later with `quorate rules`',
   ),
   'eviction.policy': isCommon(

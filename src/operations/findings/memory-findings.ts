@@ -5,6 +5,7 @@
  */
 import { decodeUtf8, encodeUtf8, isSdkKey, numbered } from '../../foundation/base/index.js';
 import {
+  concernsShards,
   emptyRule,
   patternProblem,
   type PrefixRule,
@@ -128,7 +129,7 @@ function evictingRule(pattern: string, rules: readonly PrefixRule[]): PrefixRule
 function evictionAdvice(holders: readonly Holder[], facts: Facts): string {
   const rule = holders.find(({ evicting }) => evicting !== null)?.evicting;
   if (rule) return evictionOf(rule);
-  const isOff = facts.settings.get('eviction.policy') === 'none' && rulesIn(facts).length === 0;
+  const isOff = facts.settings.get('eviction.policy') === 'none' && !rulesIn(facts).some(concernsShards);
   return isOff && holders.length === 0
     ? 'if all keys are only cached, turn on eviction with `quorate config set eviction.policy lfu`'
     : 'if some keys are only cached, turn on eviction for their prefix (docs/guides/rules.md#choose-an-eviction-policy)';

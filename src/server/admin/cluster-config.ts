@@ -2,7 +2,7 @@
  * Handles calls that read or change the cluster's settings, prefix rules and version. All of them go through the meta
  * group, so they are linearizable.
  */
-import type { NodeId } from '../../foundation/base/index.js';
+import { CLUSTER_VERSION_8, type NodeId } from '../../foundation/base/index.js';
 import { encodeMetaState, upgradeTarget, wantedReplicas, type MetaState } from '../../cluster/meta/index.js';
 import type {
   ConfigRequest,
@@ -97,9 +97,14 @@ function warningOf(deps: ConfigDeps, name: ClusterSettingName, state: MetaState)
 const ROW = {
   isDefault: false,
   accepts:
-    'one or more of ttl=TIME max-memory=SIZE max-disk=SIZE evict=never|lfu|lru|volatile-lru redeliver=true ordered=true',
+    'one or more of ttl=TIME max-memory=SIZE max-disk=SIZE evict=never|lfu|lru|volatile-lru redeliver=true ordered=true compress=off',
   help: 'a rule for the keys with this prefix',
 };
+
+/** Earlier builds can't parse a rule with this option, and would ignore its other options too. */
+const COMPRESS_TOO_EARLY =
+  `compress=off needs cluster version ${CLUSTER_VERSION_8}, and nothing is compressed before that; set the rule after ` +
+  '`quorate upgrade finish` (docs/guides/rules.md#turn-off-compression)';
 
 /** Handles `config` calls for prefix rules, whose names start with `rule:`. */
 function handleRuleConfig(
@@ -127,7 +132,14 @@ function handleRuleConfig(
   const lacksDisk = read.rule.maxDiskBytes !== null && settings.storage === 'memory';
   const rejection = lacksDisk ? NO_DISK_FOR_RULE : rejectionOf(view.state, pattern);
   if (rejection !== null) return reply({ code: 'REJECTED', message: rejection }, null);
-  meta.set(name, describeRule(read.rule), done);
+  const change = (): void => meta.set(name, describeRule(read.rule), done);
+  if (read.rule.compress === null || view.state.clusterVersion >= CLUSTER_VERSION_8) return change();
+  // The upgrade may just have been finished through another node.
+  meta.read((failure, now) => {
+    if (now === null) return reply(failure, null);
+    if (now.state.clusterVersion >= CLUSTER_VERSION_8) change();
+    else reply({ code: 'REJECTED', message: COMPRESS_TOO_EARLY }, null);
+  });
 }
 
 function rejectionOf({ settings }: MetaState, pattern: string): string | null {

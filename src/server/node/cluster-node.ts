@@ -5,7 +5,6 @@
  * that is created after it through a callback.
  */
 import {
-  CLUSTER_VERSION_8,
   knowsVersion,
   META_GROUP,
   UnknownVersionError,
@@ -43,6 +42,7 @@ import type { ByteStream, Instance, NodePorts } from '../../foundation/ports/ind
 import {
   applyOverrides,
   clusterSettingsOf,
+  mayCompressKey,
   HEARTBEAT_TICKS,
   type NodeSettings,
 } from '../../foundation/settings/index.js';
@@ -256,7 +256,7 @@ export class ClusterNode {
       canReach: (witness, node) => view.reachability.canReach(witness, node),
       ownershipOf: (shard) => ownershipOf(view.state, shardWithId(view.state, shard) as MetaShard),
       readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
-      mayCompressKey: () => view.state.clusterVersion >= CLUSTER_VERSION_8,
+      mayCompressKey: (bytes, start, end) => mayCompressKey(view.state, bytes, start, end),
       isRestoring: () => this.admin.isRestoring(),
       isShuttingDown: () => this.shutdown.isInProgress,
       whyLoading: (shard) => loadingNodes.whyWaiting(shard),

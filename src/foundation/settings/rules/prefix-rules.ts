@@ -2,7 +2,7 @@
  * Parses and formats prefix rules, which set options for all keys with a given prefix. The meta group stores each rule
  * as a cluster setting:
  *
- *   rule:session:*  =  ttl=30m max-memory=1gb max-disk=20gb evict=lru redeliver=true ordered=true
+ *   rule:session:*  =  ttl=30m max-memory=1gb max-disk=20gb evict=lru redeliver=true ordered=true compress=off
  */
 import {
   describeByteSize,
@@ -37,6 +37,8 @@ export interface PrefixRule {
   readonly redeliver: boolean;
   /** Whether the keys are indexed for range scans. */
   readonly ordered: boolean;
+  /** With `off`, new values are stored plain. A rule for a longer prefix can't turn compression on again. */
+  readonly compress: 'off' | null;
 }
 
 export type RuleOrProblem =
@@ -65,7 +67,16 @@ export function emptyRule(pattern: string): PrefixRule {
     evict: null,
     redeliver: false,
     ordered: false,
+    compress: null,
   };
+}
+
+/**
+ * Whether the shards need the rule. `compress` concerns only the node that receives a write, so the shards neither get
+ * a rule with no other option, nor count its keys.
+ */
+export function concernsShards(rule: PrefixRule): boolean {
+  return describeRule({ ...rule, compress: null }) !== '';
 }
 
 /** White space separates a rule's options, except next to a number within a value, as in `ttl=2 h 5 min`. */
@@ -103,11 +114,15 @@ export function readRule(pattern: string, text: string): RuleOrProblem {
     } else if (name === 'redeliver' || name === 'ordered') {
       if (value !== 'true') return expected('true');
       rule = { ...rule, [name]: true };
+    } else if (name === 'compress') {
+      if (value.toLowerCase() !== 'off')
+        return expected('off (compression is on unless a rule turns it off)');
+      rule = { ...rule, compress: 'off' };
     } else {
       const got = word === '' ? '' : `; got "${word}"`;
       return {
         ok: false,
-        problem: `a rule needs one or more of ttl, max-memory, max-disk, evict, redeliver and ordered${got}`,
+        problem: `a rule needs one or more of ttl, max-memory, max-disk, evict, redeliver, ordered and compress${got}`,
       };
     }
   }
@@ -130,6 +145,7 @@ export function describeRule({
   evict,
   redeliver,
   ordered,
+  compress,
 }: PrefixRule): string {
   return [
     ...(ttlMs === null ? [] : [`ttl=${describeDurationMs(ttlMs)}`]),
@@ -138,6 +154,7 @@ export function describeRule({
     ...(evict === null ? [] : [`evict=${evict}`]),
     ...(redeliver ? ['redeliver=true'] : []),
     ...(ordered ? ['ordered=true'] : []),
+    ...(compress === 'off' ? ['compress=off'] : []),
   ].join(' ');
 }
 
@@ -153,7 +170,7 @@ export function rulesOf(
 
 /**
  * A rule, and how much space its keys use in a set of shards. In a node's status, those are the shards that the node
- * leads.
+ * leads. All figures are 0 unless the rule `concernsShards`.
  */
 export interface RuleReport extends PrefixRule {
   /** The bytes in memory. */
