@@ -72,7 +72,10 @@ const EVERY_RUN: Parts = {
       'npm run fuzz -- differential --seed $seed --shards 1 --minutes 3',
       'npm run fuzz -- differential --seed $seed --shards 8 --minutes 3',
     ],
-    'npm run fuzz -- differential --seed $seed --shards 8 --minutes 3 --auto-place',
+    [
+      'npm run fuzz -- differential --seed $seed --shards 8 --minutes 3 --auto-place',
+      'npm run fuzz -- differential --seed $seed --shards 4 --minutes 3 --compress-all',
+    ],
   ],
   lua: [fuzzLua(5)],
   failover: ['npm run e2e -- failover'],

@@ -17,6 +17,7 @@ const { values } = parseArgs({
     seed: { type: 'string', default: String(Date.now() % 1_000_000) },
     shards: { type: 'string', default: '1' },
     'auto-place': { type: 'boolean', default: false },
+    'compress-all': { type: 'boolean', default: false },
     only: { type: 'string', default: '' },
     without: { type: 'string', default: '' },
   },
@@ -34,6 +35,7 @@ try {
   const { comparison, ports, streamsWithout } = await startServers(sandbox, Number(values.shards), {
     only: values.only,
     autoPlace: values['auto-place'],
+    compressesAll: values['compress-all'],
   });
   const tinyPort = await startTinyNode(tinySandbox, Number(values.shards));
   for (let seed = Number(values.seed); performance.now() < endMs; seed++) {

@@ -47,17 +47,19 @@ export interface Servers {
 /**
  * `only` is a comma-separated list of command names. If it is empty, all commands that both servers support are
  * compared. With `autoPlace`, one DBSIZE in a script moves all keys into one shard, so later commands don't cross shards.
+ * With `compressesAll`, even the shortest strings are stored compressed.
  */
 export async function startServers(
   sandbox: Sandbox,
   shards: number,
-  { only = '', autoPlace = false, storage = 'disk' } = {},
+  { only = '', autoPlace = false, storage = 'disk', compressesAll = false } = {},
 ): Promise<Servers> {
   const port = await startRedis(sandbox);
   const [node] = await createNodes(sandbox, 1, [
     '--single',
     '--shards',
     String(shards),
+    ...(compressesAll ? ['--internal-compressed-bytes-min', '1'] : []),
     ...(storage === 'disk' ? ['--log-sync', 'false'] : ['--storage', storage]),
   ]);
   if (node === undefined) throw new Error('no node was created');

@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 
 import { keyName } from './random.js';
 import { sizedKeyName, VALUE_SIZES, valueBytesOf, type SizeName } from './value-sizes.js';
+import { fillerOf } from './filler.js';
 
 /** Keys are given by their numbers, from 0 to `keys` - 1. */
 export interface DataSet {
@@ -15,7 +16,7 @@ export interface DataSet {
 
 /** All keys have the same value. Its length isn't checked, because etcd's client returns it inside a message. */
 export function uniformDataSet(keys: number, valueBytes: number): DataSet {
-  const value = Buffer.alloc(valueBytes, 120);
+  const value = Buffer.from(fillerOf(valueBytes));
   return {
     keys,
     nameOf: keyName,

@@ -3,6 +3,7 @@
  * key exists and all values are the same, so a reply's length is known in advance. Pure.
  */
 import { keyName } from './random.js';
+import { fillerOf } from './filler.js';
 
 export interface Request {
   readonly text: string;
@@ -28,7 +29,7 @@ function keyNames(first: number, count: number): string[] {
 
 export function respDialect(valueBytes: number): Dialect {
   const bulk = (text: string): string => `$${text.length}\r\n${text}\r\n`;
-  const value = bulk('x'.repeat(valueBytes));
+  const value = bulk(fillerOf(valueBytes));
   return {
     read: (first, count) => ({
       text: `*${count + 1}\r\n${bulk(count === 1 ? 'GET' : 'MGET')}${keyNames(first, count).map(bulk).join('')}`,
@@ -45,7 +46,7 @@ export function respDialect(valueBytes: number): Dialect {
 }
 
 export function memcachedDialect(valueBytes: number): Dialect {
-  const value = `${valueBytes}\r\n${'x'.repeat(valueBytes)}\r\n`;
+  const value = `${valueBytes}\r\n${fillerOf(valueBytes)}\r\n`;
   const itemBytes = 'VALUE  0 '.length + KEY_BYTES + value.length;
   return {
     read: (first, count) => ({

@@ -9,6 +9,7 @@ import { loadSync } from '@grpc/proto-loader';
 import { Meter, readConfig, untilNoneInFlight } from './meter.js';
 import type { Timing } from './meter.js';
 import { Random, keyName } from './random.js';
+import { fillerOf } from './filler.js';
 
 export interface GrpcLoadConfig extends Timing {
   readonly protoFile: string;
@@ -32,7 +33,7 @@ const channels = config.addresses.map(
   (address) => new Cache(address, credentials.createInsecure()) as Client,
 );
 const isRead = config.mode === 'reads';
-const value = Buffer.alloc(config.valueBytes, 'x');
+const value = Buffer.from(fillerOf(config.valueBytes));
 let inFlight = 0;
 
 const finished = meter.run();

@@ -7,6 +7,7 @@ import type { Meter } from './meter.js';
 import { openSocket } from './open-socket.js';
 import { Random, keyName } from './random.js';
 import { ReplyScanner } from './reply-scanner.js';
+import { fillerOf } from './filler.js';
 
 const KEY_BYTES = keyName(0).length;
 
@@ -29,7 +30,7 @@ function frameOf(
   valueBytes: number,
 ): readonly [head: string, tail: string] {
   if (command === 'GET') return [`*2\r\n$3\r\nGET\r\n$${KEY_BYTES}\r\n`, '\r\n'];
-  const value = `\r\n$${valueBytes}\r\n${'x'.repeat(valueBytes)}\r\n`;
+  const value = `\r\n$${valueBytes}\r\n${fillerOf(valueBytes)}\r\n`;
   if (command === 'SET') return [`*3\r\n$3\r\nSET\r\n$${KEY_BYTES}\r\n`, value];
   // The hash tag keeps the key in a slot that this connection's node serves.
   const head = `*5\r\n$7\r\nEVALSHA\r\n$40\r\n${LIMITER_SHA1}\r\n$1\r\n1\r\n$${KEY_BYTES + 4}\r\n{`;

@@ -10,6 +10,7 @@ import type { Figure } from '../results/samples.js';
 import { median } from '../results/statistics.js';
 import { readConfig } from './meter.js';
 import { keyName } from './random.js';
+import { fillerOf } from './filler.js';
 
 export interface SdkCaseConfig {
   readonly row: string;
@@ -37,7 +38,7 @@ const CASES: Readonly<Record<string, () => Promise<Figure[]>>> = {
 const config = readConfig<SdkCaseConfig>();
 const sdk = (await import(config.sdkFile)) as { connect(options: ConnectOptions): Promise<CacheClient> };
 const clients: CacheClient[] = [];
-const text = 'x'.repeat(config.valueBytes);
+const text = fillerOf(config.valueBytes);
 try {
   process.stdout.write(`${JSON.stringify(await CASES[config.row]?.())}\n`);
 } finally {

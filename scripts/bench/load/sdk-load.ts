@@ -6,6 +6,7 @@ import { Meter, readConfig, untilNoneInFlight } from './meter.js';
 import type { Timing } from './meter.js';
 import { Random, keyName } from './random.js';
 import { connectIoredis, connectSdk } from './shared-clients.js';
+import { fillerOf } from './filler.js';
 
 export interface SdkLoadConfig extends Timing {
   /** The path of the `client` entry point in the build under test, or null to use ioredis. */
@@ -22,7 +23,7 @@ const meter = new Meter(config);
 const client = await (config.sdkFile === null
   ? connectIoredis(config.endpoints[0] ?? '')
   : connectSdk(config.sdkFile, config.endpoints));
-const value = Buffer.alloc(config.valueBytes, 120);
+const value = Buffer.from(fillerOf(config.valueBytes));
 let inFlight = 0;
 
 const finished = meter.run();

@@ -24,6 +24,7 @@ import { Client } from '../sizing/client.js';
 import { withRedis } from '../sizing/servers.js';
 import { latencyOf, leaderOf, withDistantCluster, type Distance } from '../systems/distant-cluster.js';
 import { setClusterSetting, withCluster, type RunningQuorate } from '../systems/quorate.js';
+import { fillerOf } from '../load/filler.js';
 
 export const HELP = `npm run bench -- zones [options]
 
@@ -41,7 +42,7 @@ Exit codes: 0 success, even if a target is missed; 1 the run failed; 2 usage err
 
 const ROUNDS = '7';
 const TABLE_ROUNDS = 3;
-const VALUE = 'v'.repeat(1024);
+const VALUE = fillerOf(1024);
 const SAMPLES = { near: 300, far: 9, loneReads: 10_000, loneWrites: 1000 };
 /** Nodes that share a few cores would otherwise hold elections. */
 const PATIENT = ['--raft-election-ticks', '20'];

@@ -16,14 +16,21 @@ const SEEDS = IS_CI ? 1 : seedsToPlay(4, 8);
 /** More seeds are played until every required command has been answered. */
 const SEEDS_MAX = 8;
 
-it.for([1, 8])(
-  'random commands get the same replies as in Redis, with %i shards',
-  async (shards, context) => {
+it.for([
+  { shards: 1, compressesAll: false },
+  { shards: 8, compressesAll: false },
+  { shards: 4, compressesAll: true },
+])(
+  'random commands get the same replies as in Redis, with $shards shards (all strings compressed: $compressesAll)',
+  async ({ shards, compressesAll }, context) => {
     if (!hasRedis()) context.skip(NO_REDIS);
     const sandbox = new Sandbox();
     context.onTestFinished(() => sandbox.close());
     // Most commands wait for the one before them, so on disk each would be a write of its own.
-    const { comparison, names, streamsWithout } = await startServers(sandbox, shards, { storage: 'memory' });
+    const { comparison, names, streamsWithout } = await startServers(sandbox, shards, {
+      storage: 'memory',
+      compressesAll,
+    });
     const property = fc.property(streamsWithout(new Set()), async (stream) => {
       expect(await comparison.play(stream)).toBeNull();
     });

@@ -67,6 +67,7 @@ export interface Swarm {
   /** See `ClusterOptions`. Off by default. */
   readonly encryption?: 'on' | 'changing';
   readonly valueFileBytesMin?: number;
+  readonly compressedBytesMin?: number;
   /** The weak machine isn't repaired at the end, so the cluster must recover without it. */
   readonly isWeakLeftOut: boolean;
   /** By default, each node gets random limits. */

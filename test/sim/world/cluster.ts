@@ -99,6 +99,8 @@ export interface ClusterOptions {
   readonly encryption?: 'on' | 'changing';
   /** See `LogSizes`. */
   readonly valueFileBytesMin?: number;
+  /** See the internal setting. */
+  readonly compressedBytesMin?: number;
   /** The change feed window. Random for each node by default. */
   readonly feed?: FeedLimits | undefined;
 }
@@ -599,6 +601,7 @@ export class SimCluster {
             checkpointEntries: options.checkpointEntries,
             feedEventsMax: feed.eventsMax,
             inflightBytesMax: options.inflightBytesMax,
+            compressedBytesMin: options.compressedBytesMin,
             ballastBytes: 16 * 1024,
           },
         }),
