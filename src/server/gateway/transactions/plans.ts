@@ -41,6 +41,7 @@ import {
   IMAGE_HEAD_BYTES,
   KEY_TOO_LONG,
   readOptionsOf,
+  withCompressedValues,
   type Command,
 } from '../../../shard/kv/index.js';
 import type { Pausable } from '../../../shard/compute/index.js';
@@ -228,12 +229,12 @@ type Call = (name: string, keyIndex: number, ...args: (Uint8Array | string)[]) =
 
 function callsOf({ keys }: Parsed, map: ShardMap): Call {
   return (name, keyIndex, ...args) =>
-    pieceOf(name, keys[keyIndex] as Key, [(keys[keyIndex] as Key).bytes, ...args], map);
+    pieceOf(commandNamed(name), keys[keyIndex] as Key, [(keys[keyIndex] as Key).bytes, ...args], map);
 }
 
-function pieceOf(name: string, key: Key, args: readonly (Uint8Array | string)[], map: ShardMap): Piece {
+function pieceOf(command: Command, key: Key, args: readonly (Uint8Array | string)[], map: ShardMap): Piece {
   const w = new ByteWriter(64);
-  beginCall(w, commandNamed(name));
+  beginCall(w, command);
   putDatabase(w.buffer, 0, key.database);
   for (const arg of args) putValue(w, typeof arg === 'string' ? encodeUtf8(arg) : arg);
   return { slot: map.placements.slotOf(key.database, key.bytes), request: w.view() };
@@ -260,7 +261,9 @@ function isTypeOrNone(result: Uint8Array, type: string): boolean {
 }
 
 /** Runs MSET if none of the keys exist. */
-function planMsetnx({ keys, args }: Parsed, map: ShardMap): Round {
+function planMsetnx({ command, keys, args }: Parsed, map: ShardMap): Round {
+  const store =
+    command?.hasCompressedValues === true ? withCompressedValues(commandNamed('mset')) : commandNamed('mset');
   const { groupOf, groupSlots } = groupByShard(slotsOf(keys, map), map);
   const groups = groupSlots.map(() => ({ watched: [] as Key[], args: [] as Uint8Array[] }));
   keys.forEach((key, at) => {
@@ -269,7 +272,7 @@ function planMsetnx({ keys, args }: Parsed, map: ShardMap): Round {
     group.args.push(key.bytes, args[2 * at + 1] as Uint8Array);
   });
   const pieces = groups.map((group) => {
-    const mset = pieceOf('mset', group.watched[0] as Key, group.args, map);
+    const mset = pieceOf(store, group.watched[0] as Key, group.args, map);
     return transactionOf(mset.slot, group.watched, [mset], null);
   });
   return { pieces, join: () => ONE, ifChanged: ZERO };

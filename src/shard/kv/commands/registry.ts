@@ -141,6 +141,11 @@ export function commandWithId(id: number): Command | undefined {
   return byId[id];
 }
 
+/** The form of a command whose values are as in compressed-values.ts. It must have one. */
+export function withCompressedValues({ definition, name }: Command): Command {
+  return must(byId[definition?.compressed?.id ?? 0], `the compressed form of ${name}`);
+}
+
 const LOWEST_ID_WITH_OTHER_KEYS = Math.min(
   ...DEFINITIONS.filter(({ readsOtherKeys }) => readsOtherKeys !== undefined).map(({ id }) => id),
 );
