@@ -53,6 +53,7 @@ export {
   findCommandIndex,
   isRedisName,
   readCall,
+  withCompressedValues,
 } from './commands/registry.js';
 export { encodePublishWith } from './commands/publishing.js';
 export * from './commands/validation.js';

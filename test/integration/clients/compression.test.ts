@@ -32,6 +32,8 @@ test('a pipeline of long and short writes keeps its order across shards, and eve
     .set('last', 'short');
   const replies = (await pipeline.exec())!.map(([error, reply]) => error ?? reply);
   expect(replies).toEqual([...pages.flatMap(({ length }) => ['OK', length, 'OK']), 'OK', 3001, 'OK']);
+  expect(await clients[1]!.msetnx('x', pages[0]!, 'y', 'short', 'z', pages[1]!)).toBe(1);
+  expect(await clients[1]!.mgetBuffer('x', 'y', 'z')).toEqual([pages[0], Buffer.from('short'), pages[1]]);
   await clients[1]!.multi().set('e', pages[3]!).set('f', pages[1]!).exec();
 
   const expected = [
