@@ -213,6 +213,7 @@ export class BlockingStream implements ClientStreamHandler {
     this.cancelProbe?.();
     for (const resolve of this.pending.values()) resolve({ lost, wasOpen: this.isOpen });
     this.pending.clear();
+    this.parts.clear();
     this.onEnded();
   }
 }

@@ -33,6 +33,7 @@ export class Call<T> implements ClientOperation {
   otherKeys = NO_KEYS;
   listsAllKeys = false;
   value: Uint8Array = EMPTY_BYTES;
+  steps: readonly Uint8Array[] | undefined = undefined;
   expiryKind: CacheExpiryKind = CacheExpiryKind.none;
   expiryMs = 0;
   condition: CacheSetCondition = CacheSetCondition.none;

@@ -69,7 +69,7 @@ export class NodeLink {
   /** The size of the message that the node has announced and is sending, or 0. */
   arrivingBytes = 0;
   /** The long replies that are arriving on the current stream. */
-  parts = new ReplyParts();
+  readonly parts = new ReplyParts();
   /** The node has been unresponsive, so other nodes are preferred until it sends a message. */
   isSuspect = false;
   /** The stream gets no more operations (see `LinkPool.retire`). */
@@ -196,7 +196,7 @@ export class NodeLink {
     this.stream?.close();
     this.stream = null;
     this.flush(); // gives back the unsent message's buffer
-    this.parts = new ReplyParts();
+    this.parts.clear();
     this.state = 'idle';
     this.isSuspect = false;
   }

@@ -7,6 +7,7 @@ import {
   assert,
   ERROR_REASONS,
   isLackOfMemory,
+  lengthOfPieces,
   QuorateError,
   reasonFromNumber,
   type ErrorReason,
@@ -57,6 +58,8 @@ export interface ClientOperation {
   readonly listsAllKeys?: boolean;
   /** The value to write. For a transaction, a scan or a `call` (any Redis command), this is the encoded message. */
   readonly value: Uint8Array;
+  /** A transaction's encoded steps, which precede `value` in its message. */
+  readonly steps?: readonly Uint8Array[] | undefined;
   readonly expiryKind: CacheExpiryKind;
   readonly expiryMs: number;
   readonly condition: CacheSetCondition;
@@ -145,7 +148,10 @@ export function dependsOnCluster({ kind, expectedVersion }: ClientOperation): bo
 const OPERATION_OVERHEAD_BYTES = 64;
 
 export function operationBytes(operation: ClientOperation): number {
-  return operation.key.length + operation.value.length + OPERATION_OVERHEAD_BYTES;
+  const { key, value, steps } = operation;
+  return (
+    key.length + value.length + (steps === undefined ? 0 : lengthOfPieces(steps)) + OPERATION_OVERHEAD_BYTES
+  );
 }
 
 /** Writes the operation to a message, with this ID. */
@@ -181,7 +187,7 @@ export function writeOperation(w: PipelineRequestWriter, id: number, operation: 
     case OperationKind.scan:
     case OperationKind.clear:
     case OperationKind.call:
-      w.ofShard(id, key, kind, value);
+      w.ofShard(id, key, kind, value, operation.steps);
       return;
     case OperationKind.none:
       assert(false, 'an operation has a kind');

@@ -1,5 +1,5 @@
 /** Joins the parts of the long replies that arrive on one stream (`OperationResult.part` in cache.proto). */
-import { copyBytes } from '../../foundation/base/index.js';
+import { BUFFERS, concatBytes } from '../../foundation/base/index.js';
 import type { PipelineResponseReader } from '../../foundation/cache-codec/index.js';
 
 export class ReplyParts {
@@ -7,7 +7,8 @@ export class ReplyParts {
   private readonly announced = new Set<number>();
   /** The reply that is arriving. A node sends one at a time. */
   private id = 0;
-  private parts: Uint8Array[] = [];
+  /** Views of its messages, which are held in `BUFFERS`. */
+  private readonly parts: Uint8Array[] = [];
 
   isArriving(id: number): boolean {
     return this.announced.has(id);
@@ -22,24 +23,30 @@ export class ReplyParts {
     if (more) this.announced.add(id);
     else if (this.announced.size === 0 || !this.announced.delete(id)) return part <= 1;
     if (part === 0) {
-      if (!more && id === this.id) this.parts = [];
+      if (!more && id === this.id) this.dropParts();
       return !more;
     }
-    if (part === 1) [this.id, this.parts] = [id, []];
+    if (part === 1) {
+      this.dropParts();
+      this.id = id;
+    }
     // The error of a retry may have ended the operation in the middle of an earlier attempt's reply.
     if (id !== this.id || part !== this.parts.length + 1) return false;
-    this.parts.push(copyBytes(reader.bytes, reader.valueStart, reader.valueEnd));
-    if (!more) reader.showValue(concatenate(this.parts.splice(0)));
-    return !more;
+    BUFFERS.hold(reader.bytes);
+    this.parts.push(reader.bytes.subarray(reader.valueStart, reader.valueEnd));
+    if (more) return false;
+    reader.showValue(concatBytes(this.parts));
+    this.dropParts();
+    return true;
   }
-}
 
-function concatenate(parts: readonly Uint8Array[]): Uint8Array {
-  const whole = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
-  let at = 0;
-  for (const part of parts) {
-    whole.set(part, at);
-    at += part.length;
+  /** Call this when the stream closes. */
+  clear(): void {
+    this.announced.clear();
+    this.dropParts();
   }
-  return whole;
+
+  private dropParts(): void {
+    for (const part of this.parts.splice(0)) BUFFERS.give(part);
+  }
 }

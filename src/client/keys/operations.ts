@@ -1,7 +1,6 @@
 /** Builds the `Call` for each operation from the public API's arguments. Invalid arguments throw INVALID_ARGUMENT. */
 import {
   BUFFERS,
-  concatBytes,
   copyBytes,
   decodeUtf8,
   encodeUtf8,
@@ -223,9 +222,6 @@ export function transactionCall<const Steps extends readonly Call<unknown>[]>(
   comparisons: readonly Comparison[],
   steps: Steps,
 ): Call<Transacted<ResultsOf<Steps>>> {
-  const writer = new PipelineRequestWriter();
-  writer.begin({});
-  for (const [id, step] of steps.entries()) writeOperation(writer, id, step);
   const { key } = (steps[0] ?? comparisons[0]) as { readonly key: Uint8Array };
   const call = new Call(OperationKind.transaction, key, ({ applied, bytes, valueStart, valueEnd }) => {
     if (valueStart === valueEnd) return { applied, results: null };
@@ -239,7 +235,10 @@ export function transactionCall<const Steps extends readonly Call<unknown>[]>(
   });
   call.otherKeys = steps.map((step) => step.key).filter((other) => !equalBytes(other, key));
   call.listsAllKeys = !steps.some(hasUnknownKeys);
-  call.value = concatBytes([writer.finish(), TRANSACTION_COMPARISONS.encode({ comparisons })]);
+  call.steps = PipelineRequestWriter.piecesOf((writer) => {
+    for (const [id, step] of steps.entries()) writeOperation(writer, id, step);
+  });
+  call.value = TRANSACTION_COMPARISONS.encode({ comparisons });
   return call;
 }
 

@@ -378,9 +378,7 @@ export function equalBytes(
 }
 
 export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
-  let length = 0;
-  for (const part of parts) length += part.length;
-  const whole = allocateBytes(length);
+  const whole = allocateBytes(lengthOfPieces(parts));
   let at = 0;
   for (const part of parts) {
     whole.set(part, at);
@@ -416,4 +414,10 @@ export function isBytes(value: unknown): value is Uint8Array {
     value instanceof Uint8Array ||
     (ArrayBuffer.isView(value) && (value as Uint8Array)[Symbol.toStringTag] === 'Uint8Array')
   );
+}
+
+export function lengthOfPieces(pieces: readonly Uint8Array[]): number {
+  let length = 0;
+  for (const piece of pieces) length += piece.length;
+  return length;
 }

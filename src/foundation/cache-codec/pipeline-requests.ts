@@ -3,7 +3,7 @@
  * the operations in a `TransactionOperation`, which all have the same layout. Unlike generated code, they don't
  * allocate per operation.
  */
-import { assert, EMPTY_BYTES, type BufferPool } from '../base/index.js';
+import { assert, EMPTY_BYTES, lengthOfPieces, type BufferPool } from '../base/index.js';
 import {
   bytesFieldBytes,
   flagFieldBytes,
@@ -40,6 +40,9 @@ import { isShardKind, NO_HEADER } from './messages.js';
 
 /** The size of the tag for field numbers of 16 and above. */
 const LONG_TAG_BYTES = 2;
+/** A shorter value is cheaper to copy than to keep as a piece. */
+const PIECE_BYTES_MIN = 1024;
+const NO_PIECES: readonly Uint8Array[] = [];
 
 /**
  * Writes a batch of operations. Keys and values are copied immediately. Lengths are computed up front, so bytes never
@@ -55,6 +58,20 @@ export class PipelineRequestWriter {
   private shard = 0;
   private isResolve = false;
   private isIndependent = false;
+  /** During `piecesOf`: the values that are left out of the message, and where they belong. */
+  private gaps: { readonly at: number; readonly value: Uint8Array }[] | null = null;
+
+  /** Returns the message with the operations that `write` adds, in pieces. Large values are pieces, and aren't copied. */
+  static piecesOf(write: (writer: PipelineRequestWriter) => void): Uint8Array[] {
+    const writer = new PipelineRequestWriter();
+    writer.gaps = [];
+    writer.begin({});
+    write(writer);
+    const { gaps } = writer;
+    const rest = writer.finish();
+    const pieces = gaps.flatMap(({ at, value }, i) => [rest.subarray(gaps[i - 1]?.at ?? 0, at), value]);
+    return [...pieces, rest.subarray(gaps.at(-1)?.at ?? 0)];
+  }
 
   /** With a `pool`, the caller gives each message back to it. */
   constructor(pool: BufferPool | null = null) {
@@ -136,9 +153,10 @@ export class PipelineRequestWriter {
         expiryFieldBytes(expiryKind, expiryMs) +
         integerFieldBytes(condition) +
         flagFieldBytes(keepTtl),
+      this.gapFor(value),
     );
     const target = this.w.buffer;
-    at = putBytesField(target, at, SetOperationTag.value, value, 0, value.length);
+    at = this.putValue(at, SetOperationTag.value, value);
     at = putExpiryField(target, at, SetOperationTag.expiry, expiryKind, expiryMs);
     at = putUint32Field(target, at, SetOperationTag.condition, condition);
     this.close(putFlagField(target, at, SetOperationTag.keepTtl, keepTtl));
@@ -166,10 +184,11 @@ export class PipelineRequestWriter {
         bytesFieldBytes(value.length) +
         expiryFieldBytes(expiryKind, expiryMs) +
         flagFieldBytes(keepTtl),
+      this.gapFor(value),
     );
     const target = this.w.buffer;
     at = putIntegerField(target, at, CompareAndSetOperationTag.expectedVersion, expectedVersion);
-    at = putBytesField(target, at, CompareAndSetOperationTag.value, value, 0, value.length);
+    at = this.putValue(at, CompareAndSetOperationTag.value, value);
     at = putExpiryField(target, at, CompareAndSetOperationTag.expiry, expiryKind, expiryMs);
     this.close(putFlagField(target, at, CompareAndSetOperationTag.keepTtl, keepTtl));
   }
@@ -196,9 +215,13 @@ export class PipelineRequestWriter {
     this.close(this.open(id, key, OperationKind.persist, 0));
   }
 
-  /** Adds a transaction, scan, clear or call for the shard that owns `key`. `body` is its encoded message. */
-  ofShard(id: number, key: Uint8Array, kind: OperationKind, body: Uint8Array): void {
-    const at = this.open(id, key, kind, body.length);
+  /** Adds a transaction, scan, clear or call for the shard that owns `key`. Its encoded message is `pieces` and then `body`. */
+  ofShard(id: number, key: Uint8Array, kind: OperationKind, body: Uint8Array, pieces = NO_PIECES): void {
+    let at = this.open(id, key, kind, lengthOfPieces(pieces) + body.length);
+    for (const piece of pieces) {
+      this.w.buffer.set(piece, at);
+      at += piece.length;
+    }
     this.w.buffer.set(body, at);
     this.close(at + body.length);
   }
@@ -209,12 +232,25 @@ export class PipelineRequestWriter {
     return this.w.detach();
   }
 
+  /** How many of the value's bytes are left out of the message. */
+  private gapFor(value: Uint8Array): number {
+    return this.gaps !== null && value.length >= PIECE_BYTES_MIN ? value.length : 0;
+  }
+
+  private putValue(at: number, tag: number, value: Uint8Array): number {
+    const target = this.w.buffer;
+    if (this.gapFor(value) === 0) return putBytesField(target, at, tag, value, 0, value.length);
+    at = putVarint(target, putVarint(target, at, tag), value.length);
+    this.gaps?.push({ at, value });
+    return at;
+  }
+
   /**
    * Reserves space for an operation whose oneof message has `kindBytes` bytes, and writes the fields before that
    * message. Returns the position at which the caller must write the message. The caller then calls `close` with the
    * message's end position. If an assertion fails in between, the operation isn't added.
    */
-  private open(id: number, key: Uint8Array, kind: OperationKind, kindBytes: number): number {
+  private open(id: number, key: Uint8Array, kind: OperationKind, kindBytes: number, gapBytes = 0): number {
     const w = this.w;
     const kindTag = kind * 8 + WireType.bytes;
     const bytes =
@@ -228,12 +264,12 @@ export class PipelineRequestWriter {
       (this.shard === 0 ? 0 : LONG_TAG_BYTES + varintBytes(this.shard)) +
       (this.isResolve ? LONG_TAG_BYTES + 1 : 0) +
       (this.isIndependent ? LONG_TAG_BYTES + 1 : 0);
-    w.reserve(1 + varintBytes(bytes) + bytes);
+    w.reserve(1 + varintBytes(bytes) + bytes - gapBytes);
     const target = w.buffer;
     let at = w.length;
     target[at++] = PipelineRequestTag.operations;
     at = putVarint(target, at, bytes);
-    this.operationEnd = at + bytes;
+    this.operationEnd = at + bytes - gapBytes;
     at = putUint32Field(target, at, OperationTag.id, id);
     at = putBytesField(target, at, OperationTag.key, key, 0, key.length);
     return putVarint(target, putVarint(target, at, kindTag), kindBytes);

@@ -3,18 +3,22 @@
  * (docs/design/clients.md#versions-of-a-namespace). To a reader that knows nothing of shapes, the bytes are an ordinary
  * envelope with the entry that has no version, or with no value at all.
  */
-import { concatBytes, EMPTY_BYTES } from '../base/index.js';
+import { concatBytes, EMPTY_BYTES, lengthOfPieces } from '../base/index.js';
+import { WireType, WireWriter } from '../base/protobuf/index.js';
 import {
   EntryKind,
   STORED_ENTRY,
+  STORED_SHAPE,
   STORED_SHAPES,
   type StoredEntry,
   type StoredTag,
 } from './generated/cache.js';
-import { decodeEntry, encodeEnvelope } from './stored-value.js';
+import { decodeEntry, encodeEnvelope, PAYLOAD_FIELD } from './stored-value.js';
 
-/** Protobuf would omit it. */
-const EMPTY_PAYLOAD_FIELD = Uint8Array.of(0x32, 0);
+/** The field numbers of `StoredShapes.shapes` and `StoredShape.entry`. */
+const SHAPES_FIELD = 15;
+const ENTRY_FIELD = 2;
+const FIELD_HEAD_BYTES = 16;
 const NO_SHAPES: readonly Shape[] = [];
 
 /** `StoredShape.own_tags` has one bit for each tag. */
@@ -39,17 +43,38 @@ export function encodeShapes(shapes: readonly Shape[]): Uint8Array {
     ...STORED_ENTRY.create(),
     kind: EntryKind.versioned,
   };
-  const listed = shapes.map(({ version, entry }) => ({
-    version,
-    entry: version === '' ? EMPTY_BYTES : STORED_ENTRY.encode({ ...entry, tags: [] }),
-    ownTags: entry.tags.reduce((bits, own) => bits + 2 ** tags.findIndex(({ name }) => name === own.name), 0),
-  }));
+  const listed = shapes.flatMap(({ version, entry }) => {
+    const ownTags = entry.tags.reduce(
+      (bits, own) => bits + 2 ** tags.findIndex(({ name }) => name === own.name),
+      0,
+    );
+    const fields = [
+      STORED_ENTRY.encode({ ...entry, tags: [], payload: EMPTY_BYTES }),
+      ...fieldUnlessEmpty(PAYLOAD_FIELD, [entry.payload]),
+    ];
+    return field(SHAPES_FIELD, [
+      STORED_SHAPE.encode({ version }),
+      ...fieldUnlessEmpty(ENTRY_FIELD, version === '' ? [] : fields),
+      STORED_SHAPE.encode({ ownTags }),
+    ]);
+  });
   return concatBytes([
-    encodeEnvelope({ ...outer, tags }),
-    // Nodes cut an envelope off at its payload, so there must be one in front of the shapes.
-    outer.payload.length === 0 ? EMPTY_PAYLOAD_FIELD : EMPTY_BYTES,
-    STORED_SHAPES.encode({ shapes: listed }),
+    encodeEnvelope({ ...outer, tags, payload: EMPTY_BYTES }),
+    // Nodes cut an envelope off at its payload, so even an empty one must be in front of the shapes.
+    ...field(PAYLOAD_FIELD, [outer.payload]),
+    ...listed,
   ]);
+}
+
+/** The pieces of a length-delimited field. The generated code would copy a payload once for each level of nesting. */
+function field(number: number, content: readonly Uint8Array[]): Uint8Array[] {
+  const head = new WireWriter(FIELD_HEAD_BYTES);
+  head.tag(number, WireType.bytes).uint32(lengthOfPieces(content));
+  return [head.view(), ...content];
+}
+
+function fieldUnlessEmpty(number: number, content: readonly Uint8Array[]): Uint8Array[] {
+  return lengthOfPieces(content) === 0 ? [] : field(number, content);
 }
 
 /**

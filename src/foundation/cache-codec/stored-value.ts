@@ -6,7 +6,7 @@ import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js'
 /** The first bytes of an envelope. No UTF-8 text starts with them. */
 const ENVELOPE_MARK = Uint8Array.of(0xff, 0x51);
 /** The field number of `StoredEntry.payload`, which ends the envelope's header. */
-const PAYLOAD_FIELD = 6;
+export const PAYLOAD_FIELD = 6;
 /** The protobuf tags of `StoredEntry.kind` and `StoredEntry.codec`. An envelope starts with one of these fields. */
 const KIND_TAG = 0x08;
 const CODEC_TAG = 0x12;

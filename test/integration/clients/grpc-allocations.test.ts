@@ -114,6 +114,30 @@ describe('the SDK', () => {
     await expectCosts(() => cache.call('HGET', 'hash', 'field'), 1, 1);
   });
 
+  test("copies a transaction's value straight to its message", async () => {
+    await expectCosts(() => cache.transaction((t) => t.set('k', VALUE, { as: 'bytes' })), 1, 1);
+  });
+
+  test.each(['', 'v2'])("encodes a namespace's value once, with the version '%s'", async (version) => {
+    const pages = cache.namespace<string>(`loaded-${version}`, { ttl: '1h', ...(version && { version }) });
+    const text = 'x'.repeat(VALUE.length);
+    // The text's bytes, and the envelope that a version needs.
+    const envelopes = version === '' ? 0 : 1;
+    let id = 0;
+    await expectCosts(() => pages.set('k', text), 1 + envelopes, 1 + envelopes);
+    await expectCosts(() => pages.getOrLoad(`k${id++}`, () => text), 1 + envelopes, 1 + envelopes);
+    expect(await pages.get('k0')).toBe(text);
+  });
+
+  test('copies the parts of a long reply only to join them', async () => {
+    const count = 10;
+    await cache.call('RPUSH', 'list', ...Array.from({ length: count }, () => VALUE));
+    const { allocated, copied } = await costsOf(() => cache.call('LRANGE', 'list', 0, -1));
+    // The socket's reads or the pooled messages, and the whole reply.
+    expect(allocated / count).toBeLessThan(2 + MARGIN);
+    expect(copied / count).toBeLessThan(2 + MARGIN);
+  });
+
   test("doesn't copy a message of many values as it grows", async () => {
     const entries = Array.from(
       { length: 10 },
