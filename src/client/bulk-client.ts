@@ -56,7 +56,7 @@ const PAGE_KEYS = 2000;
 /** The first read is small, because the size of the values is still unknown. */
 const FIRST_READ_KEYS = 16;
 /** Values above this size are always written in pieces (docs/design/copies.md#large-values). */
-const WHOLE_VALUE_BYTES_MAX = 8 * 1024 * 1024;
+export const WHOLE_VALUE_BYTES_MAX = 8 * 1024 * 1024;
 const WRITE_PIECE_BYTES_MAX = 4 * 1024 * 1024;
 const WRITE_PIECE_BYTES_MIN = 1024;
 /**

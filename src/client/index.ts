@@ -6,6 +6,7 @@ export {
   BulkClient,
   clockOffsetOf,
   COPIED_VALUE_BYTES_MAX,
+  WHOLE_VALUE_BYTES_MAX,
   type KeyState,
   type RejectedKey,
   type ShardSlots,

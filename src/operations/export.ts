@@ -1,6 +1,7 @@
 /** Exports one consistent moment of the cluster as JSON Lines (copies/json-lines.ts), which an import can read back. */
 import { QuorateError } from '../foundation/base/index.js';
 import type { KeyState } from '../client/index.js';
+import { plainBytesOfValue } from '../replication/codec/index.js';
 import { isCollection, piecesOf } from './backups/key-selection.js';
 import {
   withTemporaryBackup,
@@ -88,7 +89,6 @@ async function writeLines(
 }
 
 function* statesOf({ database, key, expiresAtMs, value, shiftMs }: BackedUpKey): Generator<KeyState> {
-  if (!isCollection(value))
-    yield { database, key, expiresAtMs, value: value.valueBytes.subarray(value.valueStart, value.valueEnd) };
+  if (!isCollection(value)) yield { database, key, expiresAtMs, value: plainBytesOfValue(value) };
   else for (const piece of piecesOf(value, shiftMs)) yield { database, key, expiresAtMs, ...piece };
 }

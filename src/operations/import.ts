@@ -17,6 +17,7 @@ import {
   type CopyOptions,
   type Selection,
 } from './copies/claim.js';
+import { savedBytesOf } from './compression.js';
 import { fileInput, type ImportFile } from './copies/file-import.js';
 import { Mirror, runMirror, type Source } from './copies/mirror.js';
 import { RedisSource, type RedisServer } from './copies/redis/redis-source.js';
@@ -58,7 +59,7 @@ export interface ImportResult extends CopySummary {
 export interface ImportEstimate extends CopySummary {
   readonly source: string;
   readonly dryRun: true;
-  /** The memory needed for one replica of the data. */
+  /** The memory needed for one replica of the data, if the cluster compresses large strings. */
   readonly memoryBytes: number;
   readonly readMs: number;
   readonly estimatedMs: number;
@@ -146,7 +147,12 @@ export async function estimateImport(
   const { ports } = admin;
   const { source } = options;
   const counts = new CopyCounts(options.onSkipped);
-  const target = dryRunTarget(counts, claimOptionsOf(options));
+  let savedBytes = 0;
+  const target = dryRunTarget(
+    counts,
+    claimOptionsOf(options),
+    (state) => (savedBytes += savedBytesOf(state)),
+  );
   // With SCAN, the server doesn't have to create a snapshot.
   const input = inputOf(admin, 'address' in source ? { ...source, method: 'scan' } : source, onProgress);
   const beganMs = ports.monoMs();
@@ -168,7 +174,7 @@ export async function estimateImport(
   return {
     source: input.name,
     dryRun: true,
-    memoryBytes: counts.bytes + counts.keys * ITEM_CHARGE_BYTES,
+    memoryBytes: counts.bytes - savedBytes + counts.keys * ITEM_CHARGE_BYTES,
     readMs: Math.round(readMs),
     estimatedMs: Math.ceil(readMs + msAt(ASSUMED_RATE)),
     ...(forecast && { promotion: { ...forecast, pauseMs, comparedPauseMs } }),
@@ -207,7 +213,7 @@ function interrupted(): QuorateError {
 
 const TOO_LARGE = new QuorateError('TOO_LARGE', 'the value is too large');
 
-function dryRunTarget(counts: CopyCounts, selection: Selection): Target {
+function dryRunTarget(counts: CopyCounts, selection: Selection, onWrite: (state: KeyState) => void): Target {
   const isTooLarge = ({ value }: KeyState): boolean => (value?.length ?? 0) > COPIED_VALUE_BYTES_MAX;
   const store: KeyStore = {
     placements: NO_PLACEMENTS,
@@ -219,8 +225,10 @@ function dryRunTarget(counts: CopyCounts, selection: Selection): Target {
     expiriesOf: () => Promise.resolve(new Map()),
     isStaging: () => false,
     dropStaged: () => Promise.resolve(),
-    write: (states) =>
-      Promise.resolve(states.filter(isTooLarge).map((state) => ({ state, error: TOO_LARGE }))),
+    write: (states) => {
+      for (const state of states) onWrite(state);
+      return Promise.resolve(states.filter(isTooLarge).map((state) => ({ state, error: TOO_LARGE })));
+    },
   };
   return new Target(store, counts, { ...selection, writer: 0, isEmpty: true, sample: null });
 }

@@ -11,6 +11,7 @@ import {
   type CollectionType,
   type Element,
 } from '../foundation/base/index.js';
+import { plainBytesOfValue } from '../replication/codec/index.js';
 import { Crc64, RdbWriter, UnrepresentableValue, type Dialect } from '../shard/rdb/index.js';
 import { typeNameOf, type Item } from '../shard/store/index.js';
 import { isCollection, piecesOf } from './backups/key-selection.js';
@@ -94,7 +95,7 @@ function addKey(
         elementsOf(value, shiftMs),
         timeMs,
       );
-    else writer.addString(entry, value.valueBytes.subarray(value.valueStart, value.valueEnd));
+    else writer.addString(entry, plainBytesOfValue(value));
   } catch (error) {
     if (!(error instanceof UnrepresentableValue)) throw error;
     const what = `the key ${lineOf(key)} in database ${database} can't be exported: ${error.message}`;

@@ -5,6 +5,7 @@
 import { QuorateError, type ErrorReason } from '../foundation/base/errors/index.js';
 import { EMPTY_BYTES, SLOT_COUNT, slotCountOf } from '../foundation/base/index.js';
 import type { CacheClient } from '../client/index.js';
+import { plainLengthOfValue } from '../replication/codec/index.js';
 import { chargeOf } from '../shard/store/index.js';
 import type { MetaBackup, RestoreState } from '../foundation/ports/index.js';
 import {
@@ -52,6 +53,7 @@ import {
   type Target,
 } from './backups/target.js';
 import { unlessInterrupted, usageError, withCache, type AdminClient } from './cluster.js';
+import { compressibleKeysOf, type MayCompressKey } from './compression.js';
 import { CopiedTags } from './copied-tags.js';
 import { continueRestore, describeRestore } from './health.js';
 import { notesTo, Pace, type OnProgress } from './progress.js';
@@ -138,6 +140,8 @@ interface Job {
   readonly placements: MetaBackup['placements'];
   /** Complete once all keys have been read. */
   readonly tags: CopiedTags;
+  /** The other keys' compressed strings are restored plain. */
+  readonly mayCompressKey: MayCompressKey;
 }
 
 export async function restoreBackup(
@@ -209,6 +213,11 @@ async function prepare(
     libraries: isWhole ? (meta.libraries ?? []) : [],
     placements: isWhole && options.settings ? meta.placements : [],
     tags: new CopiedTags(),
+    mayCompressKey: compressibleKeysOf({
+      clusterVersion: calls.cluster.clusterVersion,
+      // The backup's rules are written after the keys, so the nodes can't apply them.
+      settings: [...(await calls.settings(RULE_SETTING)), ...settings.restored],
+    }),
   };
 }
 
@@ -305,7 +314,10 @@ async function measureSelection(job: Job): Promise<ExpectedData[]> {
   const bytes = new Float64Array(SLOT_COUNT);
   const selection = selectionOf(job, (_kind, database, _ms, key, value) => {
     const slot = placements.slotOf(database, key.keyBytes, key.keyStart, key.keyEnd);
-    (bytes[slot] as number) += chargeOf(key.keyEnd - key.keyStart, value.valueEnd - value.valueStart);
+    const length = job.mayCompressKey(key.keyBytes, key.keyStart, key.keyEnd)
+      ? value.valueEnd - value.valueStart
+      : plainLengthOfValue(value);
+    (bytes[slot] as number) += chargeOf(key.keyEnd - key.keyStart, length);
   });
   await readKeys(job, selection);
   return dataBySlot(bytes);
@@ -354,7 +366,13 @@ async function restoreHeld(
   const keepsExisting = options.into !== undefined && options.replace !== true;
   // Now that the restore is recorded, the cluster refuses to add or remove placements, so this list stays valid.
   const placements = await calls.placements();
-  const writer = new BatchWriter(calls, placements, record.state.id, keepsExisting ? 'add' : 'put');
+  const writer = new BatchWriter(
+    calls,
+    placements,
+    record.state.id,
+    keepsExisting ? 'add' : 'put',
+    job.mayCompressKey,
+  );
   const keys = cache === null ? writer : new TaggedWriter(writer, cache, job.tags, nowMs);
   const selection = selectionOf(job, keys.add);
   try {

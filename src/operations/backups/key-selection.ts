@@ -9,9 +9,16 @@ import {
   expiryToWall,
   type PiecePosition,
 } from '../../foundation/base/index.js';
-import { KeyRecordKind, type KeyView, type ValueView } from '../../replication/codec/index.js';
+import {
+  KeyRecordKind,
+  plainBytesOfValue,
+  plainLengthOfValue,
+  viewOfValue,
+  type KeyView,
+  type ValueView,
+} from '../../replication/codec/index.js';
 import { KEY_BYTES_MAX } from '../../shard/protocol/index.js';
-import { endMsOf, Item, readPiece, STRING_TYPE } from '../../shard/store/index.js';
+import { COMPRESSED_STRING_TYPE, endMsOf, isStringType, Item, readPiece } from '../../shard/store/index.js';
 import { CopiedTags, isMarker } from '../copied-tags.js';
 
 export interface SelectionOptions {
@@ -22,7 +29,7 @@ export interface SelectionOptions {
   readonly ttl: 'keep' | 'rebase';
 }
 
-/** Receives each key to write. The views are valid only during the call. */
+/** Receives each key to write, whose value may be compressed. The views are valid only during the call. */
 export type RecordSink = (
   kind: KeyRecordKind,
   database: number,
@@ -34,7 +41,7 @@ export type RecordSink = (
 ) => void;
 
 export class KeySelection {
-  /** The number of selected keys, how many of them have no TTL, and the total size of their keys and values. */
+  /** The number of selected keys, how many of them have no TTL, and the total plain size of their keys and values. */
   keys = 0;
   persistentKeys = 0;
   bytes = 0;
@@ -88,7 +95,7 @@ export class KeySelection {
     if (!isMarker(database, keyBytes, keyStart, keyEnd) || isCollection(item)) {
       if (hasPrefix) this.select(cutMs, database, expiryMs, item, aheadOfWallMs);
     } else if (expiryMs === 0 || expiryMs > cutMs) {
-      const value = item.valueBytes.subarray(item.valueStart, item.valueEnd);
+      const value = plainBytesOfValue(valueOf(item));
       this.tags.addMarker({ key: keyBytes.subarray(keyStart, keyEnd), value, expiresAtMs: expiryMs });
     }
   }
@@ -113,17 +120,17 @@ export class KeySelection {
       return;
     }
     const key = this.nameOf(item, item.keyStart + this.prefix.length);
-    if (this.tracksTags && !isCollection(item))
-      this.tags.addValue(database, item.valueBytes, item.valueStart, item.valueEnd);
+    const value = valueOf(item);
+    if (this.tracksTags && !isCollection(value)) this.tags.addValue(database, plainBytesOfValue(value));
     this.keys++;
-    this.bytes += key.keyEnd - key.keyStart + item.valueEnd - item.valueStart;
+    this.bytes += key.keyEnd - key.keyStart + plainLengthOfValue(value);
     if (endMs === 0) this.persistentKeys++;
     else (this.lifetimes[Math.floor(Math.log2(endMs - (isRebased ? cutMs : this.nowMs)))] as number)++;
     // One shift both rebases a hash's fields and converts them to wall-clock time.
     const shiftMs = (isRebased ? this.nowMs - cutMs : 0) - aheadOfWallMs;
     if (expiryMs !== 0 && isRebased)
-      this.sink(KeyRecordKind.putWithTtl, database, expiryMs - cutMs, key, item, shiftMs);
-    else this.sink(KeyRecordKind.put, database, expiryMs, key, item, shiftMs);
+      this.sink(KeyRecordKind.putWithTtl, database, expiryMs - cutMs, key, value, shiftMs);
+    else this.sink(KeyRecordKind.put, database, expiryMs, key, value, shiftMs);
   }
 
   /** A lower bound on how many of the keys with a TTL are still alive `elapsedMs` after `nowMs`. */
@@ -148,7 +155,13 @@ export class KeySelection {
 }
 
 export function isCollection(value: ValueView): value is Item {
-  return value instanceof Item && value.type !== STRING_TYPE;
+  return value instanceof Item && !isStringType(value.type);
+}
+
+/** An item says by its type that it is compressed, and a `ValueView` by a flag. */
+function valueOf(item: ValueView): ValueView {
+  if (!(item instanceof Item) || item.type !== COMPRESSED_STRING_TYPE) return item;
+  return viewOfValue(item.valueBytes.subarray(item.valueStart, item.valueEnd), true);
 }
 
 /** `shiftMs` is added to the expiries of a hash's fields. */
@@ -165,8 +178,5 @@ export function* piecesOf(
 }
 
 export function viewOfString(key: Uint8Array, value: Uint8Array): KeyView & ValueView {
-  return {
-    ...{ keyBytes: key, keyStart: 0, keyEnd: key.length },
-    ...{ valueBytes: value, valueStart: 0, valueEnd: value.length },
-  };
+  return { keyBytes: key, keyStart: 0, keyEnd: key.length, ...viewOfValue(value) };
 }

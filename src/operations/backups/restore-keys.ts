@@ -15,15 +15,19 @@ import {
   KEY_RECORD_HEAD_BYTES,
   type KeyRecordKind,
   KeyRecordReader,
+  plainBytesOfValue,
+  plainLengthOfValue,
   putKeyRecord,
   viewOfPiece,
+  viewOfValue,
 } from '../../replication/codec/index.js';
 import { keepItem, readPiece, releaseKept, type Item } from '../../shard/store/index.js';
 import type { ControlMethods } from '../../foundation/ports/index.js';
+import type { MayCompressKey } from '../compression.js';
 import type { ClusterCalls } from './cluster-calls.js';
 import { isCollection, type RecordSink } from './key-selection.js';
 
-/** A batch is applied without yielding, which takes a millisecond or two. */
+/** A batch is applied without yielding, which takes a millisecond or two. Like the work limit, this counts plain bytes. */
 const BATCH_BYTES = 128 * 1024;
 const BATCH_KEYS_MAX = 1000;
 const IN_FLIGHT_MAX = 8;
@@ -55,6 +59,7 @@ interface Batch {
   readonly shard: GroupId;
   readonly records: ByteWriter;
   keys: number;
+  plainBytes: number;
 }
 
 export type KeyWriter = Pick<BatchWriter, 'add' | 'send' | 'flush'>;
@@ -76,6 +81,7 @@ export class BatchWriter {
     private readonly placements: KeyPlacements,
     private readonly restore: string,
     private readonly action: 'add' | 'put',
+    private readonly mayCompressKey: MayCompressKey,
   ) {
     for (const { id, firstSlot, lastSlot } of calls.shards)
       this.shardOfSlot.fill(id, firstSlot, lastSlot + 1);
@@ -91,16 +97,24 @@ export class BatchWriter {
       item.setKey(copyBytes(key.keyBytes, key.keyStart, key.keyEnd), 0, key.keyEnd - key.keyStart);
       return void this.large.push({ slot, kind, database, ms, shiftMs, item });
     }
+    if (value.isCompressed === true && !this.mayCompressKey(key.keyBytes, key.keyStart, key.keyEnd))
+      return this.add(kind, database, ms, key, viewOfValue(plainBytesOfValue(value)));
     const shard = this.shardOfSlot[slot] as GroupId;
-    const bytes = KEY_RECORD_HEAD_BYTES + key.keyEnd - key.keyStart + value.valueEnd - value.valueStart;
+    const bytes = KEY_RECORD_HEAD_BYTES + key.keyEnd - key.keyStart + plainLengthOfValue(value);
     let batch = this.open.get(shard);
-    if (batch === undefined || batch.keys === BATCH_KEYS_MAX || batch.records.length + bytes > BATCH_BYTES) {
+    if (batch === undefined || batch.keys === BATCH_KEYS_MAX || batch.plainBytes + bytes > BATCH_BYTES) {
       if (batch !== undefined) this.closeBatch(batch);
-      batch = { shard, records: new ByteWriter(batch === undefined ? 4096 : BATCH_BYTES), keys: 0 };
+      batch = {
+        shard,
+        records: new ByteWriter(batch === undefined ? 4096 : BATCH_BYTES),
+        keys: 0,
+        plainBytes: 0,
+      };
       this.open.set(shard, batch);
     }
     putKeyRecord(batch.records, kind, database, ms, key, value);
     batch.keys++;
+    batch.plainBytes += bytes;
     this.heldBytes += bytes;
   };
 
@@ -141,7 +155,7 @@ export class BatchWriter {
 
   private closeBatch(batch: Batch): void {
     this.open.delete(batch.shard);
-    this.heldBytes -= batch.records.length;
+    this.heldBytes -= batch.plainBytes;
     this.full.push(batch);
   }
 

@@ -46,7 +46,7 @@ import { requestAhead, type BackupAdapters, type Target } from './target.js';
 export interface KeyVisitor {
   /**
    * `expiryMs` is a wall-clock time, or 0 for a key that never expires. The item's own times are the shard's, which are
-   * `aheadOfWallMs` ahead. The views are valid only during the call.
+   * `aheadOfWallMs` ahead. A string may be compressed. The views are valid only during the call.
    */
   onKey(database: number, expiryMs: WallMs, item: Item, aheadOfWallMs: number): void;
   /** Called every few milliseconds. Reading pauses until it resolves. */

@@ -1,7 +1,8 @@
 /** Restores the SDK's tagged values into a cluster that is serving clients (docs/design/copies.md#tagged-values). */
 import { copyBytes } from '../../foundation/base/index.js';
 import { writeWithCurrentTags, type CacheClient, type CopiedValue } from '../../client/index.js';
-import { KeyRecordKind } from '../../replication/codec/index.js';
+import { KeyRecordKind, plainBytesOfValue, viewOfValue } from '../../replication/codec/index.js';
+import { compressedFormOf } from '../compression.js';
 import { isTagged, type CopiedTags } from '../copied-tags.js';
 import { isCollection, viewOfString, type RecordSink } from './key-selection.js';
 import type { KeyWriter } from './restore-keys.js';
@@ -13,6 +14,7 @@ interface HeldValue extends CopiedValue {
   readonly kind: KeyRecordKind;
   readonly database: number;
   readonly ms: number;
+  readonly wasCompressed: boolean;
 }
 
 /** Passes all keys to `writer`, the tagged values with the generations that their tags have now. */
@@ -29,16 +31,17 @@ export class TaggedWriter implements KeyWriter {
   ) {}
 
   readonly add: RecordSink = (kind, database, ms, key, value, shiftMs) => {
-    const { valueBytes, valueStart, valueEnd } = value;
-    if (isCollection(value) || !isTagged(database, valueBytes, valueStart, valueEnd))
+    const plain = isCollection(value) ? null : plainBytesOfValue(value);
+    if (plain === null || !isTagged(database, plain))
       return this.writer.add(kind, database, ms, key, value, shiftMs);
     this.held.push({
       ...{ kind, database, ms },
       key: copyBytes(key.keyBytes, key.keyStart, key.keyEnd),
-      value: copyBytes(valueBytes, valueStart, valueEnd),
+      value: copyBytes(plain),
+      wasCompressed: value.isCompressed === true,
       ttlMs: kind === KeyRecordKind.putWithTtl ? ms : ms === 0 ? Infinity : ms - this.nowMs,
     });
-    this.heldBytes += key.keyEnd - key.keyStart + valueEnd - valueStart;
+    this.heldBytes += key.keyEnd - key.keyStart + plain.length;
   };
 
   send(): Promise<void> {
@@ -49,9 +52,10 @@ export class TaggedWriter implements KeyWriter {
     const values = this.held.splice(0);
     this.heldBytes = 0;
     return writeWithCurrentTags(this.cache, values, this.tags.markerOf, (renewed) => {
-      for (const [i, { kind, database, ms, key }] of values.entries()) {
+      for (const [i, { kind, database, ms, key, wasCompressed }] of values.entries()) {
         const view = viewOfString(key, renewed[i] as Uint8Array);
-        this.writer.add(kind, database, ms, view, view);
+        const compressed = wasCompressed ? compressedFormOf(view.valueBytes) : null;
+        this.writer.add(kind, database, ms, view, compressed === null ? view : viewOfValue(compressed, true));
       }
       return this.writer.flush();
     });

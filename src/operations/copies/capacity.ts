@@ -9,6 +9,7 @@ import {
   type PrefixRule,
 } from '../../foundation/settings/index.js';
 import { mapConcurrently, orFailure, type AdminClient } from '../cluster.js';
+import { compressibleKeysOf, type MayCompressKey } from '../compression.js';
 
 const NODE_MS_MAX = 5000;
 
@@ -19,13 +20,14 @@ export interface Capacity {
   readonly shards: number;
   readonly settings: Pick<ClusterSettings, 'evictionPolicy' | 'splitBytes'>;
   readonly rules: readonly PrefixRule[];
+  readonly mayCompressKey: MayCompressKey;
 }
 
 export async function capacityOf(admin: AdminClient, note: (text: string) => void): Promise<Capacity> {
   const list = (name: string) => admin.call('config', { action: 'list', name, value: '' });
   const cluster = await admin.call('cluster', { forwarded: false });
   const settings = clusterSettingsOf(await list(''));
-  const rules = rulesOf((await list(RULE_SETTING)).settings);
+  const ruleSettings = (await list(RULE_SETTING)).settings;
   const nodes = cluster.nodes.filter(({ state }) => state !== 'removed');
   const limitOf = async ({ id, isAlive, addresses }: NodeInfo): Promise<number> => {
     const request = { samples: 0, withMetricsPage: false };
@@ -45,6 +47,7 @@ export async function capacityOf(admin: AdminClient, note: (text: string) => voi
     keysMax: (nodes.length * (settings.memoryItemsMax || Infinity)) / copies,
     shards: shards.length,
     settings,
-    rules,
+    rules: rulesOf(ruleSettings),
+    mayCompressKey: compressibleKeysOf({ clusterVersion: cluster.clusterVersion, settings: ruleSettings }),
   };
 }

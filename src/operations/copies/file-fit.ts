@@ -6,6 +6,7 @@ import { QuorateError } from '../../foundation/base/index.js';
 import type { PrefixRule } from '../../foundation/settings/index.js';
 import { SCRIPT_OVERDRAFT_BYTES } from '../../shard/kv/index.js';
 import { POLICY_PARTS } from '../../shard/store/index.js';
+import { savedBytesOf } from '../compression.js';
 import { bytesText, count } from '../text.js';
 import type { Capacity } from './capacity.js';
 import { keyIdOf } from './copy-counts.js';
@@ -70,6 +71,13 @@ export class FileFit {
     this.rules = capacity.rules
       .toSorted((a, b) => b.pattern.length - a.pattern.length)
       .map((rule) => ({ rule, prefix: new KeyPrefixes([rule.pattern.slice(0, -1)]) }));
+  }
+
+  /** The key as the cluster will store it. */
+  asStored(stored: StoredKey): StoredKey {
+    const { entry, bytes } = stored;
+    if (!this.capacity.mayCompressKey(entry.key, 0, entry.key.length)) return stored;
+    return { ...stored, bytes: bytes - savedBytesOf(entry) };
   }
 
   /** Call it for each key that will be written. */

@@ -133,9 +133,10 @@ export async function checkEntries(
     if (problem !== undefined || (value?.length ?? 0) > COPIED_VALUE_BYTES_MAX) {
       if (mode === 'replace') throw tooLarge(name, stored.entry);
     } else if (value !== null) {
-      (bytes[placements.slotOf(database, key)] as number) += stored.bytes;
+      const kept = fit?.asStored(stored) ?? stored;
+      (bytes[placements.slotOf(database, key)] as number) += kept.bytes;
       // Markers have their own rules for eviction, and aren't always written.
-      if (!isMarker(database, key)) fit?.add(stored);
+      if (!isMarker(database, key)) fit?.add(kept);
     }
   };
   for await (const entries of withStoredKeys(name, file, onKey))

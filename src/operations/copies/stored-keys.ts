@@ -6,7 +6,7 @@ import { shownNameOf, type SourceEntry } from './copy-counts.js';
 export interface StoredKey {
   /** For a collection, its last piece. */
   readonly entry: SourceEntry;
-  /** What the key counts toward the memory limit. */
+  /** What the key counts toward the memory limit, unless it is compressed. */
   readonly bytes: number;
   /** When the key or its first hash field expires. Infinity means never. */
   readonly firstExpiryMs: number;

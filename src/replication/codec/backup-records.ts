@@ -5,7 +5,8 @@
  *   key     u8 kind | u8 database | u64 milliseconds | u16 key length | u32 value length | key | value
  *
  * Raft's own entries, such as membership changes, are stored without data. If the top bit of a key's kind is set, the
- * value is one piece of a collection (foundation/base/elements.ts).
+ * value is one piece of a collection (foundation/base/elements.ts). If the next bit is set, it is a compressed string,
+ * which only a cluster at version 8 is sent.
  */
 import {
   ByteReader,
@@ -14,6 +15,7 @@ import {
   type LogIndex,
   type Term,
 } from '../../foundation/base/index.js';
+import { decompressInto, plainLengthAt } from '../../foundation/base/compression/index.js';
 
 /** The length of an entry record without its data. */
 export const ENTRY_RECORD_HEAD_BYTES = 20;
@@ -47,6 +49,7 @@ export const KeyRecordKind = {
 export type KeyRecordKind = (typeof KeyRecordKind)[keyof typeof KeyRecordKind];
 
 const IS_PIECE = 0x80;
+const IS_COMPRESSED = 0x40;
 
 /** The length of a key record without its key and value. */
 export const KEY_RECORD_HEAD_BYTES = 16;
@@ -63,6 +66,25 @@ export interface ValueView {
   readonly valueStart: number;
   readonly valueEnd: number;
   readonly isPiece?: boolean;
+  /** Whether the bytes have the form of foundation/base/compression/compressed-string.ts. */
+  readonly isCompressed?: boolean;
+}
+
+/** The length that clients see. */
+export function plainLengthOfValue({ valueBytes, valueStart, valueEnd, isCompressed }: ValueView): number {
+  return isCompressed === true ? plainLengthAt(valueBytes, valueStart) : valueEnd - valueStart;
+}
+
+/** The bytes that clients see. */
+export function plainBytesOfValue(value: ValueView): Uint8Array {
+  const { valueBytes, valueStart, valueEnd } = value;
+  return value.isCompressed === true
+    ? decompressInto(new Uint8Array(plainLengthOfValue(value)), valueBytes, valueStart)
+    : valueBytes.subarray(valueStart, valueEnd);
+}
+
+export function viewOfValue(bytes: Uint8Array, isCompressed = false): ValueView {
+  return { valueBytes: bytes, valueStart: 0, valueEnd: bytes.length, isCompressed };
 }
 
 export function viewOfPiece(piece: Uint8Array): ValueView {
@@ -77,7 +99,7 @@ export function putKeyRecord(
   key: KeyView,
   value: ValueView,
 ): void {
-  w.u8(value.isPiece === true ? kind | IS_PIECE : kind);
+  w.u8(kind | (value.isPiece === true ? IS_PIECE : 0) | (value.isCompressed === true ? IS_COMPRESSED : 0));
   w.u8(database);
   w.u64(ms);
   w.u16(key.keyEnd - key.keyStart);
@@ -98,6 +120,7 @@ export class KeyRecordReader implements KeyView, ValueView {
   valueStart = 0;
   valueEnd = 0;
   isPiece = false;
+  isCompressed = false;
   private readonly reader: ByteReader;
 
   constructor(bytes: Uint8Array) {
@@ -110,8 +133,9 @@ export class KeyRecordReader implements KeyView, ValueView {
     const { reader } = this;
     if (reader.remaining === 0) return false;
     const first = reader.u8();
-    const kind = first & ~IS_PIECE;
-    this.isPiece = kind !== first;
+    this.isPiece = (first & IS_PIECE) !== 0;
+    const kind = first & ~(this.isPiece ? IS_PIECE : IS_COMPRESSED);
+    this.isCompressed = !this.isPiece && kind !== first;
     if (kind < KeyRecordKind.put || kind > KeyRecordKind.putWithTtl)
       throw new ShortBytesError(`unknown record kind ${kind}`);
     this.kind = kind as KeyRecordKind;

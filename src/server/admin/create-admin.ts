@@ -32,7 +32,7 @@ export interface AdminDeps
   extends
     Pick<BackupServiceDeps, 'checkpointStore' | 'hasRoomFor'>,
     Pick<EraserDeps, 'coldStore' | 'releaseReplies'>,
-    Pick<RestoreServiceDeps, 'writeRejection'>,
+    Pick<RestoreServiceDeps, 'writeRejection' | 'mayCompressKey'>,
     Pick<AdministrationDeps, 'unserved'> {
   readonly replicas: Pick<ReplicaParts, 'memory' | 'lifecycle'>;
   readonly gateway: CommandGateway;

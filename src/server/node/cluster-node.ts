@@ -279,6 +279,7 @@ export class ClusterNode {
       coldStore: options.cold.store,
       releaseReplies: () => gateway.connections.releaseReplies(),
       writeRejection,
+      mayCompressKey: (bytes, start, end) => mayCompressKey(view.state, bytes, start, end),
       hasRoomFor: options.hasRoomFor,
       isLeaving: options.isLeaving,
       isLoading: () => this.isLoading,

@@ -48,6 +48,7 @@ export {
 } from './commands/redis-names.js';
 export {
   commandNamed,
+  commandWithId,
   COMMANDS,
   DATA_COMMAND_LIST,
   findCommandIndex,

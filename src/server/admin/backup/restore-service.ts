@@ -5,7 +5,9 @@
 import { USER_TABLE, type UserTable } from '../../access/index.js';
 import {
   ByteWriter,
+  isMarkerKey,
   META_GROUP,
+  must,
   ShortBytesError,
   STAGING_LOST,
   type ByteReader,
@@ -13,7 +15,17 @@ import {
   type MetricsRegistry,
   type MonoMs,
 } from '../../../foundation/base/index.js';
-import { KeyRecordKind, KeyRecordReader } from '../../../replication/codec/index.js';
+import {
+  blockCountOf,
+  hasCompressedShape,
+  isValidBlockAt,
+} from '../../../foundation/base/compression/index.js';
+import {
+  KeyRecordKind,
+  KeyRecordReader,
+  plainBytesOfValue,
+  plainLengthOfValue,
+} from '../../../replication/codec/index.js';
 import type { ShardReplica } from '../../../replication/shard-replica/index.js';
 import type { Host } from '../../../replication/host/index.js';
 import {
@@ -32,6 +44,7 @@ import {
 } from '../../../shard/protocol/index.js';
 import {
   commandNamed,
+  commandWithId,
   encodeLoadPiece,
   encodeSkipVersions,
   encodeStagePiece,
@@ -74,6 +87,10 @@ interface Upload {
 }
 
 const SET = commandNamed('set');
+const SET_COMPRESSED = must(
+  commandWithId(SET.definition?.compressed?.id ?? 0),
+  'SET with a compressed value',
+);
 const TAKEN_OVER = 'another run of `quorate restore` has taken over';
 
 export interface RestoreServiceDeps {
@@ -81,6 +98,8 @@ export interface RestoreServiceDeps {
   readonly clock: Clock;
   readonly timers: Timers;
   readonly writeRejection: () => ErrorReason | null;
+  /** The gateway's policy, which a restore bypasses. */
+  readonly mayCompressKey: (bytes: Uint8Array, keyStart: number, keyEnd: number) => boolean;
   readonly view: ClusterView;
   readonly meta: MetaClient;
   readonly metrics: MetricsRegistry;
@@ -215,7 +234,7 @@ export class RestoreService {
     const whole = piece === null ? records : this.addPiece(piece, records);
     if (whole === null) return reply(null, { keys: 0 });
     if ('code' in whole) return reply(whole, null);
-    const command = encodeBatch(whole, action === 'add', staging);
+    const command = encodeBatch(whole, action === 'add', staging, this.deps.mayCompressKey);
     if (command === null) return reply({ code: 'INVALID_ARGUMENT', message: 'malformed records' }, null);
     write(replica, command, (failure, result) => {
       const outcome = result === null ? failure : sumOfResults(result);
@@ -295,18 +314,22 @@ function encodeBatch(
   bytes: Uint8Array,
   ifAbsent: boolean,
   staging: ShardRequest['staging'],
+  mayCompressKey: RestoreServiceDeps['mayCompressKey'],
 ): ByteWriter | null {
   const w = new ByteWriter(bytes.length + 64 * 1024);
   beginTransaction(w, 0, HeaderFlag.batch);
   const commandsAt = beginNestedCommands(w);
-  let count = 0;
+  let [count, plainBytes] = [0, 0];
   try {
     for (const record = new KeyRecordReader(bytes); record.next(); count++) {
       if (count === TRANSACTION_COMMANDS_MAX) return null;
       if (staging !== undefined && (count > 0 || !record.isPiece)) return null;
+      if (record.isCompressed && !hasValidBlocks(record)) return null;
+      plainBytes += plainLengthOfValue(record);
+      if (plainBytes > UPLOAD_BYTES_MAX) return null;
       w.u32(0);
       const start = w.length;
-      encodeRecord(w, record, ifAbsent, staging);
+      encodeRecord(w, record, ifAbsent, staging, mayCompressKey);
       putDatabase(w.buffer, start, record.database);
       w.putU32(start - 4, w.length - start);
     }
@@ -318,11 +341,20 @@ function encodeBatch(
   return w;
 }
 
+function hasValidBlocks(record: KeyRecordReader): boolean {
+  const { valueBytes, valueStart, valueEnd } = record;
+  if (!hasCompressedShape(valueBytes, valueStart, valueEnd)) return false;
+  for (let index = blockCountOf(plainLengthOfValue(record)) - 1; index >= 0; index--)
+    if (!isValidBlockAt(valueBytes, valueStart, index)) return false;
+  return true;
+}
+
 function encodeRecord(
   w: ByteWriter,
   record: KeyRecordReader,
   ifAbsent: boolean,
   staging: ShardRequest['staging'],
+  mayCompressKey: RestoreServiceDeps['mayCompressKey'],
 ): void {
   const { keyBytes: bytes, keyStart, keyEnd, valueStart, valueEnd, ms } = record;
   const isTtl = record.kind === KeyRecordKind.putWithTtl;
@@ -336,9 +368,12 @@ function encodeRecord(
       staging: staging ?? null,
     });
   }
-  beginCall(w, SET);
+  const staysCompressed =
+    record.isCompressed && !isMarkerKey(bytes, keyStart, keyEnd) && mayCompressKey(bytes, keyStart, keyEnd);
+  beginCall(w, staysCompressed ? SET_COMPRESSED : SET);
   putValue(w, bytes, keyStart, keyEnd);
-  putValue(w, bytes, valueStart, valueEnd);
+  if (record.isCompressed && !staysCompressed) putValue(w, plainBytesOfValue(record));
+  else putValue(w, bytes, valueStart, valueEnd);
   if (ifAbsent) putWord(w, 'nx');
   if (!isTtl && ms === 0) return;
   putWord(w, isTtl ? 'px' : 'pxat');

@@ -45,7 +45,7 @@ it.each<[Case, string]>([
   const rules = rulesOf(rule === undefined ? [] : [{ name: 'rule:k:*', value: rule }]);
   const settings = { evictionPolicy: policy, splitBytes: 1024 * MIB };
   const fit = new FileFit(
-    { bytesMax, keysMax, shards: 1, settings, rules },
+    { bytesMax, keysMax, shards: 1, settings, rules, mayCompressKey: () => true },
     { isWhole, hasPlacements, nowMs: 0 },
   );
   for (let i = 0; i < 20; i++)
