@@ -30,12 +30,14 @@ export function PrefixesPage(): VNode {
     <Loaded from={useFollowed<Prefixes>('prefixes')}>
       {({ prefixes, isSampling, windowMs, missingShards }) => {
         const totalBytes = sum(prefixes, (row) => row.memoryBytes);
+        const savedBytes = sum(prefixes, (row) => row.savedBytes);
+        const saving = savedBytes === 0 ? '' : ` Compression saves about ${size(savedBytes)} of memory.`;
         const perSecond = (total: number): number => (total * 1000) / Math.max(1000, windowMs);
         const period = windowMs === 0 ? '' : ` Rates cover the last ${duration(windowMs)}.`;
         return (
           <Card
             title="Hit rate and memory by prefix"
-            hint={`Estimated from samples. A prefix ends at a key's first colon. Data counts each key once, not once per replica.${period}`}
+            hint={`Estimated from samples. A prefix ends at a key's first colon. Data counts each key once, not once per replica.${saving}${period}`}
           >
             {!isSampling && (
               <Notice tone="warning">Reads aren't measured because the setting keys.sampling is off.</Notice>
@@ -60,6 +62,7 @@ export function PrefixesPage(): VNode {
                 { title: 'Evictions/s', value: ({ evictedKeys }) => perSecond(evictedKeys), format: compact },
                 { title: 'Keys', value: ({ keys }) => keys, format: compact },
                 { title: 'Data', value: ({ memoryBytes }) => memoryBytes, format: size },
+                { title: 'Saved by compression', value: (row) => row.savedBytes, format: size },
                 {
                   title: 'Share of data',
                   isWide: true,

@@ -7,7 +7,7 @@ import { describeClusterEncryption, encryptionOf } from '../../operations/encryp
 import { shardsWithSlots } from '../../operations/health.js';
 import { describeLimit } from '../../operations/limit-text.js';
 import { isOver } from '../../operations/plans.js';
-import { count, durationText } from '../../operations/text.js';
+import { bytesText, count, durationText } from '../../operations/text.js';
 import type { ClusterResponse } from '../../foundation/ports/index.js';
 import {
   describeNodes,
@@ -73,6 +73,10 @@ function viewOf(
 ): View {
   const storage = isInMemory(cluster.clusterId) ? 'memory' : 'disk';
   const encryption = nodes.map(({ id, status }) => encryptionOf(id, status));
+  const savings = nodes.map(({ metrics }) => metrics?.sum('cache_compression_saved_bytes') ?? null);
+  const savedBytes = savings.reduce<number>((sum, bytes) => sum + (bytes ?? 0), 0);
+  const isSavingKnown = !savings.includes(null);
+  const saving = `compression: saves ${isSavingKnown ? '' : 'at least '}${bytesText(savedBytes)} of memory in all replicas`;
   return {
     data: {
       ...cluster,
@@ -80,11 +84,13 @@ function viewOf(
       plans: cluster.plans.map(planData),
       firstLimit: firstLimit ?? null,
       encryption,
+      compressionSavedBytes: isSavingKnown ? savedBytes : null,
     },
     lines: [
       summary(cluster),
       ...(storage === 'memory' ? ['storage: memory only, nothing is on disk'] : []),
       ...describeClusterEncryption(encryption),
+      ...(savedBytes > 0 ? [saving] : []),
       ...(firstLimit ? [`first limit: ${describeLimit(firstLimit)}`] : []),
       ...describeReadOnly(cluster, Date.now()),
       ...describeCluster(cluster, run.deps.tty.width),

@@ -157,6 +157,8 @@ export interface NodeLoad {
   readonly residentLimitBytes: number | null;
   /** Keys, values and the key tables' overhead, which is what `memory.max` limits. */
   readonly dataBytes: number;
+  /** How much larger that would be without compression. */
+  readonly savedBytes: number;
   /** Bytes of keys and values in the cold tier, and reads that found their key there. */
   readonly coldBytes: number;
   readonly coldReadsPerSecond: number;
@@ -188,6 +190,7 @@ export function loadOf(id: NodeId, leaders: number, before: PageAt, now: PageAt)
     residentBytes: now.metrics.values('process_resident_memory_bytes')[0] ?? null,
     residentLimitBytes: now.metrics.values('resident_memory_limit_bytes')[0] ?? null,
     dataBytes: now.metrics.sum('cache_bytes') + now.metrics.sum('cache_overhead_bytes'),
+    savedBytes: now.metrics.sum('cache_compression_saved_bytes'),
     coldBytes: now.metrics.sum('cold_bytes'),
     coldReadsPerSecond: rate('cold_hits_total'),
     logWriteMs: latencyMs('log_fsync_seconds', 0.99),
@@ -214,6 +217,7 @@ const COLD_HEADER = ['cold', 'cold reads/s'];
 /** The most important columns come first, because a narrow terminal truncates the rest. */
 export function describeLoads(ids: readonly NodeId[], loads: readonly NodeLoad[]): string[] {
   const hasCold = loads.some(({ coldBytes }) => coldBytes > 0);
+  const hasSaving = loads.some(({ savedBytes }) => savedBytes > 0);
   const rows = ids.map((id) => {
     const load = loads.find((other) => other.id === id);
     if (load === undefined) return [String(id), 'no response'];
@@ -230,10 +234,14 @@ export function describeLoads(ids: readonly NodeId[], loads: readonly NodeLoad[]
       msText(load.p50Ms),
       String(load.readsPerSecond),
       String(load.writesPerSecond),
+      ...(hasSaving ? [bytesText(load.savedBytes)] : []),
       ...(hasCold ? [bytesText(load.coldBytes), String(load.coldReadsPerSecond)] : []),
     ];
   });
-  return alignColumns([hasCold ? [...HEADER, ...COLD_HEADER] : HEADER, ...rows]);
+  return alignColumns([
+    [...HEADER, ...(hasSaving ? ['saved'] : []), ...(hasCold ? COLD_HEADER : [])],
+    ...rows,
+  ]);
 }
 
 function memoryText({ residentBytes, residentLimitBytes }: NodeLoad): string {

@@ -8,24 +8,37 @@ import { alignColumns, silentNodeLines } from './tables.js';
 export function describePrefixes(reply: PrefixesResponse, limit: number): string[] {
   const { prefixes, isSampling, windowMs, missingShards, silentNodes } = reply;
   const total = sumOf(prefixes);
-  const rowOf = (name: string, { memoryBytes, keys, reads, misses, evictedKeys }: Figures): string[] => [
+  const hasSaving = total.savedBytes > 0;
+  const rowOf = (
+    name: string,
+    { memoryBytes, savedBytes, keys, reads, misses, evictedKeys }: Figures,
+  ): string[] => [
     name,
     bytesText(memoryBytes),
     percentText(memoryBytes, total.memoryBytes),
+    ...(hasSaving ? [savedBytes === 0 ? '-' : bytesText(savedBytes)] : []),
     String(keys),
     ...(isSampling ? [String(reads), percentText(reads - misses, reads), String(evictedKeys)] : []),
   ];
   const rest = prefixes.slice(limit);
   const rows = [
-    ['prefix', 'memory', 'share', 'keys', ...(isSampling ? ['reads', 'hit rate', 'evicted'] : [])],
+    [
+      'prefix',
+      'memory',
+      'share',
+      ...(hasSaving ? ['saved'] : []),
+      'keys',
+      ...(isSampling ? ['reads', 'hit rate', 'evicted'] : []),
+    ],
     ...prefixes.slice(0, limit).map((row) => rowOf(nameOf(row), row)),
     ...(rest.length === 0 ? [] : [rowOf(`(${rest.length} more)`, sumOf(rest))]),
   ];
   const period = isSampling
     ? `reads and evictions in the last ${durationText(Math.max(1, windowMs))}`
     : "reads and evictions aren't measured, because keys.sampling is off";
+  const saving = hasSaving ? `, and about ${bytesText(total.savedBytes)} saved by compression` : '';
   return [
-    `about ${count(total.keys, 'key')} in ${bytesText(total.memoryBytes)} of memory; ${period}`,
+    `about ${count(total.keys, 'key')} in ${bytesText(total.memoryBytes)} of memory${saving}; ${period}`,
     ...(prefixes.length === 0 ? [] : alignColumns(rows)),
     ...(missingShards === 0 ? [] : [`the keys of ${count(missingShards, 'shard')} couldn't be counted`]),
     ...silentNodeLines(silentNodes),
@@ -38,6 +51,7 @@ function sumOf(rows: readonly Figures[]): Figures {
   const sum = (field: keyof Figures): number => rows.reduce((all, row) => all + row[field], 0);
   return {
     memoryBytes: sum('memoryBytes'),
+    savedBytes: sum('savedBytes'),
     keys: sum('keys'),
     reads: sum('reads'),
     misses: sum('misses'),

@@ -23,6 +23,11 @@ export function registerShardMetrics(
     (kv) => kv.figures().bytes,
   );
   perShard(
+    'cache_compression_saved_bytes',
+    "How much larger the shard's in-memory values on this node would be without compression",
+    (kv) => kv.figures().savedBytes,
+  );
+  perShard(
     'cold_items',
     "Keys in the shard that are on disk in this node's cold tier",
     (kv) => kv.figures().coldItems,

@@ -256,6 +256,7 @@ export class RedisOperations implements NodeOperations, NodeService {
       tableBytesMax: this.tableBytesMax,
       peakAtMs: this.peakAtMs,
       dataBytes: replicas.reduce((sum, { kv }) => sum + kv.bytes, 0),
+      savedBytes: replicas.reduce((sum, { kv }) => sum + kv.figures().savedBytes, 0),
       arenas: SHARED_ARENAS.figures,
       policy: REDIS_POLICY_NAMES[memory.clusterSettings.evictionPolicy],
     };

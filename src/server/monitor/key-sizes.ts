@@ -142,7 +142,8 @@ class Scan<T> {
   }
 }
 
-function bytesOf(item: Item): number {
+/** The item's memory, as the sample counts it. */
+export function bytesOf(item: Item): number {
   return chargeOf(item.keyEnd - item.keyStart, item.valueEnd - item.valueStart);
 }
 

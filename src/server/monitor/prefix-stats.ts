@@ -1,7 +1,7 @@
 /**
  * Estimates hit rate and memory use by key prefix (docs/design/cluster.md#key-sampling). Read counts come from the
- * key sampler. Memory use is estimated on demand, by sampling the keys of one replica of each shard. Commands do no
- * extra work for either.
+ * key sampler. Memory use, and what compression saves, are estimated on demand, by sampling the keys in memory of one
+ * replica of each shard. Commands do no extra work for either.
  *
  * Listing a prefix in `metrics.prefixes` shows every scraper whether such keys exist, so it needs the same permission as
  * changing a rule.
@@ -20,12 +20,13 @@ import {
 import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import { PREFIXES_MAX, prefixOfKey } from '../../shard/kv/index.js';
+import { savedBytesOf } from '../../shard/store/index.js';
 import type { MetaState } from '../../cluster/meta/index.js';
 import type { Clock, PrefixesResponse, PrefixStats } from '../../foundation/ports/index.js';
 import { clusterSettingsOf, isMetricsPrefix, rulesOf } from '../../foundation/settings/index.js';
 import type { ClusterView } from '../../cluster/membership/index.js';
 import type { Replies } from './cluster-stats.js';
-import { sampleKeySizes } from './key-sizes.js';
+import { bytesOf, sampleKeySizes } from './key-sizes.js';
 import type { KeySampling } from './node-stats.js';
 
 /** The sample size, divided among all shards that the node counts, so that sampling takes a few milliseconds. */
@@ -35,7 +36,7 @@ const SEARCHED_KEYS_MAX = 32 * SAMPLE_KEYS_MAX;
 /** Requests and scrapes reuse a sample for this long. */
 const SAMPLE_KEPT_MS = 5_000;
 
-const FIELDS = ['reads', 'misses', 'evictedKeys', 'keys', 'memoryBytes'] as const;
+const FIELDS = ['reads', 'misses', 'evictedKeys', 'keys', 'memoryBytes', 'savedBytes'] as const;
 type Row = Pick<PrefixStats, 'prefix'> & Partial<PrefixStats>;
 /** The keys of these maps are prefixes, as `decodeLatin1` returns them. */
 type Sums = Map<string, PrefixStats>;
@@ -65,7 +66,7 @@ export class PrefixMeter {
       counters?.reads.inc(hits + misses);
       counters?.hits.inc(hits);
     };
-    const sizeGauge = (name: string, help: string, field: 'keys' | 'memoryBytes'): void =>
+    const sizeGauge = (name: string, help: string, field: 'keys' | 'memoryBytes' | 'savedBytes'): void =>
       deps.metrics.gauge(name, help, () => {
         if (this.exported.size === 0) return [];
         const led = [...deps.host.shards()].filter(({ serves }) => serves);
@@ -84,6 +85,11 @@ export class PrefixMeter {
       'prefix_memory_bytes',
       'Estimated memory used by the keys with a prefix, in the shards that this node leads',
       'memoryBytes',
+    );
+    sizeGauge(
+      'prefix_compression_saved_bytes',
+      'Estimated memory that compression saves for the keys with a prefix, in the shards that this node leads',
+      'savedBytes',
     );
   }
 
@@ -138,14 +144,18 @@ export class PrefixMeter {
       const { huge, sampled, unexplainedBytes } = sampleKeySizes(
         replica.kv,
         SAMPLE_KEYS_MAX / replicas.length,
-        ({ keyBytes, keyStart, keyEnd }) => copyBytes(prefixOfKey(keyBytes.subarray(keyStart, keyEnd))),
+        (item) => ({
+          prefix: copyBytes(prefixOfKey(item.keyBytes.subarray(item.keyStart, item.keyEnd))),
+          savedRatio: savedBytesOf(item) / bytesOf(item),
+        }),
         SEARCHED_KEYS_MAX / replicas.length,
       );
       const sizes = sumRows([
         ...[...huge, ...sampled].map(({ label, keys, memoryBytes }) => ({
-          prefix: label,
+          prefix: label.prefix,
           keys,
           memoryBytes,
+          savedBytes: label.savedRatio * memoryBytes,
         })),
         ...(unexplainedBytes > 0 ? [{ prefix: EMPTY_BYTES, memoryBytes: unexplainedBytes }] : []),
       ]);
@@ -220,6 +230,7 @@ function sumRows(rows: readonly Row[]): Sums {
       evictedKeys: 0,
       keys: 0,
       memoryBytes: 0,
+      savedBytes: 0,
     };
     for (const field of FIELDS) sum[field] += row[field] ?? 0;
     sums.set(name, sum);

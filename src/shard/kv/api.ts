@@ -94,6 +94,8 @@ export interface KvStats {
   readonly items: number;
   /** Bytes of keys and values in memory. */
   readonly bytes: number;
+  /** How much larger `bytes` would be without compression. */
+  readonly savedBytes: number;
   /** How many of the `items` are on disk, and the total size of their keys and values. */
   readonly coldItems: number;
   readonly coldBytes: number;

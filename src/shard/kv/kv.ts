@@ -746,10 +746,19 @@ class ShardKv implements Kv, LocalState {
 
   figures(): KvStats {
     const { count: sessions, duplicates: sessionDuplicates } = this.state.sessions;
-    const { itemCount, coldItemCount: coldItems, coldBytes } = this.state.databases;
+    const { itemCount, coldItemCount: coldItems, coldBytes, savedBytes } = this.state.databases;
     const items = itemCount - this.state.slotMigration.orphans.keyCount;
     const connectionReplies = this.state.connections.storedReplies;
-    return { items, bytes: this.bytes, coldItems, coldBytes, sessions, sessionDuplicates, connectionReplies };
+    return {
+      items,
+      bytes: this.bytes,
+      savedBytes,
+      coldItems,
+      coldBytes,
+      sessions,
+      sessionDuplicates,
+      connectionReplies,
+    };
   }
 
   databaseStats(): readonly DatabaseStats[] {

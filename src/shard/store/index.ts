@@ -33,7 +33,14 @@ export {
   reclaimFreedMemory,
 } from './table/reclaim.js';
 export { endMsOf, nextExpiryMsOf, watchedVersionOf } from './table/field-expiry.js';
-export { COMPRESSED_STRING_TYPE, isStringType, Item, ITEM_CHARGE_BYTES, STRING_TYPE } from './table/item.js';
+export {
+  COMPRESSED_STRING_TYPE,
+  isStringType,
+  savedBytesOf,
+  Item,
+  ITEM_CHARGE_BYTES,
+  STRING_TYPE,
+} from './table/item.js';
 export { PLAIN_BLOCKS } from './strings/plain-blocks.js';
 export { copyPlain, plainLengthOf, plainRangeOf, type StoredString } from './strings/plain-bytes.js';
 export {

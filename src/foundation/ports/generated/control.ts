@@ -4402,9 +4402,11 @@ export interface PrefixStats {
   /** The keys that are in memory, and their size. Each key counts once, not once per replica. */
   readonly keys: number;
   readonly memoryBytes: number;
+  /** How much larger `memory_bytes` would be without compression. */
+  readonly savedBytes: number;
 }
 export const PREFIX_STATS: pb.JsonMessageType<PrefixStats> = /* @__PURE__ */ pb.messageType({
-  create: (): PrefixStats => ({ prefix: pb.EMPTY_BYTES, isHidden: false, reads: 0, misses: 0, evictedKeys: 0, keys: 0, memoryBytes: 0 }),
+  create: (): PrefixStats => ({ prefix: pb.EMPTY_BYTES, isHidden: false, reads: 0, misses: 0, evictedKeys: 0, keys: 0, memoryBytes: 0, savedBytes: 0 }),
   readField(m: pb.Draft<PrefixStats>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.prefix = r.expect(tag, 2).view(); return;
@@ -4414,6 +4416,7 @@ export const PREFIX_STATS: pb.JsonMessageType<PrefixStats> = /* @__PURE__ */ pb.
       case 5: m.evictedKeys = r.expect(tag, 0).uint64(); return;
       case 6: m.keys = r.expect(tag, 0).uint64(); return;
       case 7: m.memoryBytes = r.expect(tag, 0).uint64(); return;
+      case 8: m.savedBytes = r.expect(tag, 0).uint64(); return;
       default: r.skip(tag);
     }
   },
@@ -4425,8 +4428,9 @@ export const PREFIX_STATS: pb.JsonMessageType<PrefixStats> = /* @__PURE__ */ pb.
     pb.writeUint64(w, 5, pb.clamp64(m.evictedKeys));
     pb.writeUint64(w, 6, pb.clamp64(m.keys));
     pb.writeUint64(w, 7, pb.clamp64(m.memoryBytes));
+    pb.writeUint64(w, 8, pb.clamp64(m.savedBytes));
   },
-  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { prefix: pb.SCALAR_SCHEMAS.bytes, isHidden: pb.SCALAR_SCHEMAS.bool, reads: pb.SCALAR_SCHEMAS.uint64, misses: pb.SCALAR_SCHEMAS.uint64, evictedKeys: pb.SCALAR_SCHEMAS.uint64, keys: pb.SCALAR_SCHEMAS.uint64, memoryBytes: pb.SCALAR_SCHEMAS.uint64 }, [], []),
+  schema: (use: pb.SchemaUse) => pb.objectSchema(use, { prefix: pb.SCALAR_SCHEMAS.bytes, isHidden: pb.SCALAR_SCHEMAS.bool, reads: pb.SCALAR_SCHEMAS.uint64, misses: pb.SCALAR_SCHEMAS.uint64, evictedKeys: pb.SCALAR_SCHEMAS.uint64, keys: pb.SCALAR_SCHEMAS.uint64, memoryBytes: pb.SCALAR_SCHEMAS.uint64, savedBytes: pb.SCALAR_SCHEMAS.uint64 }, [], []),
 });
 
 export interface TransactionsRequest {

@@ -25,6 +25,8 @@ export interface MemoryFacts {
   readonly peakAtMs: WallMs;
   /** The part of `tableBytes` that holds keys and values. */
   readonly dataBytes: number;
+  /** How much larger `dataBytes` would be without compression. */
+  readonly savedBytes: number;
   /** The allocator from which all tables in the process get their memory. */
   readonly arenas: ArenaFigures;
   /** The Redis name of the eviction policy. */

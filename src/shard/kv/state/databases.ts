@@ -200,6 +200,10 @@ export class Databases {
     return sum;
   }
 
+  get savedBytes(): number {
+    return this.existing.reduce((sum, table) => sum + table.savedBytes, 0);
+  }
+
   get memoryBytes(): number {
     let sum = 0;
     for (const table of this.existing) sum += table.memoryBytes;

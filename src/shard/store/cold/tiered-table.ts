@@ -34,6 +34,10 @@ export class TieredTable implements Table {
     return this.hot.contentBytes + this.cold.contentBytes;
   }
 
+  get savedBytes(): number {
+    return this.hot.savedBytes;
+  }
+
   get charges(): Table['charges'] {
     return this.hot.charges;
   }

@@ -13,7 +13,7 @@
 import { assert, must } from '../../../foundation/base/index.js';
 import { SEGMENT_BYTES, SHARED_ARENAS, SHARED_FRAMES } from './arenas.js';
 import { Digest, STRIPED_BYTES_MIN } from './hashing.js';
-import { Item, ITEM_CHARGE_BYTES, STRING_TYPE } from './item.js';
+import { Item, ITEM_CHARGE_BYTES, savedBytesOf, STRING_TYPE } from './item.js';
 import {
   BorrowedValue,
   DeferredDigests,
@@ -75,6 +75,7 @@ export interface KeyHash {
 export class CompactTable implements Table, UntidyTable {
   itemCount = 0;
   contentBytes = 0;
+  savedBytes = 0;
   charges = new LifetimeCharges();
   expiringCount = 0;
   /** The sum of the expiry times. It is kept in whole seconds so that it stays exact for any number of items. */
@@ -199,6 +200,7 @@ export class CompactTable implements Table, UntidyTable {
     this.lookupSlot = NO_LOOKUP;
     // `item` may point to the old bytes, which are zeroed below.
     this.charges.add(lifetimeOf(item), contentBytesOf(item) + ITEM_CHARGE_BYTES);
+    this.savedBytes += savedBytesOf(item);
     const isBorrowed = isWorthBorrowing(item);
     // The digest needs this view anyway, and it makes the copy faster.
     if (!isBorrowed && item.forest === null && item.valueEnd - item.valueStart >= STRIPED_BYTES_MIN)
@@ -351,6 +353,7 @@ export class CompactTable implements Table, UntidyTable {
     this.itemCount++;
     this.contentBytes += contentBytesOf(item);
     this.charges.add(lifetimeOf(item), contentBytesOf(item) + ITEM_CHARGE_BYTES);
+    this.savedBytes += savedBytesOf(item);
     if (expiryMs !== 0) this.countExpiry(expiryMs, 1);
     const dueMs = dueMsOf(item);
     if (dueMs !== 0) this.duePages.lower(index.directory.pageOf(hash), dueMs);
@@ -403,6 +406,7 @@ export class CompactTable implements Table, UntidyTable {
     this.unindexed = new UnindexedItems(this.index);
     this.itemCount = 0;
     this.contentBytes = 0;
+    this.savedBytes = 0;
     this.charges = new LifetimeCharges();
     this.expiringCount = this.expirySeconds = 0;
     this.unsummed.clear();
@@ -551,6 +555,7 @@ export class CompactTable implements Table, UntidyTable {
   check(): void {
     const { index, store, scratch, hasher, digest } = this;
     let contentBytes = 0;
+    let savedBytes = 0;
     let expiring = 0;
     const charges = new LifetimeCharges();
     let sumA = 0;
@@ -567,6 +572,7 @@ export class CompactTable implements Table, UntidyTable {
       if (dueMsOf(scratch) !== 0) this.duePages.check(page, dueMsOf(scratch));
       digest.ofItem(scratch);
       contentBytes += contentBytesOf(scratch);
+      savedBytes += savedBytesOf(scratch);
       charges.add(lifetimeOf(scratch), contentBytesOf(scratch) + ITEM_CHARGE_BYTES);
       sumA = (sumA + digest.a) >>> 0;
       sumB = (sumB + digest.b) >>> 0;
@@ -577,6 +583,7 @@ export class CompactTable implements Table, UntidyTable {
       `${expiring} items with an expiry, ${this.expiringCount} counted`,
     );
     assert(contentBytes === this.contentBytes, `${contentBytes} bytes, ${this.contentBytes} counted`);
+    assert(savedBytes === this.savedBytes, `${savedBytes} bytes saved, ${this.savedBytes} counted`);
     assert(JSON.stringify(charges) === JSON.stringify(this.charges), 'the charges by lifetime are wrong');
     assert(sumA === this.sumA && sumB === this.sumB, 'the sum of digests is wrong');
     store.check(seen);
@@ -598,6 +605,7 @@ export class CompactTable implements Table, UntidyTable {
     const { oldDigest, lanes } = this;
     this.itemCount--;
     this.contentBytes -= contentBytesOf(view);
+    this.savedBytes -= savedBytesOf(view);
     this.charges.add(lifetimeOf(view), -contentBytesOf(view) - ITEM_CHARGE_BYTES);
     if (view.expiryMs !== 0) this.countExpiry(view.expiryMs, -1);
     if (position >= LARGE_FROM) {

@@ -4,6 +4,7 @@
  * The arenas that it points to can't be garbage collected while the view is reachable.
  */
 import { copyInto, EMPTY_BYTES, type ShardMs } from '../../../foundation/base/index.js';
+import { plainLengthAt } from '../../../foundation/base/compression/index.js';
 import type { Forest } from './tree.js';
 import { copyWords, type ViewedBytes } from './word-copy.js';
 
@@ -123,6 +124,12 @@ export class Item {
     this.setKey(EMPTY_BYTES, 0, 0);
     this.setValue(EMPTY_BYTES, 0, 0);
   }
+}
+
+/** How much larger the value would be without compression. A cold value must be loaded first. */
+export function savedBytesOf({ type, valueBytes, valueStart, valueEnd }: StoredItem): number {
+  if (type !== COMPRESSED_STRING_TYPE) return 0;
+  return Math.max(0, plainLengthAt(valueBytes, valueStart) - (valueEnd - valueStart));
 }
 
 export function copyValue(to: ViewedBytes, at: number, item: StoredItem): void {

@@ -37,6 +37,8 @@ export interface Table {
   readonly itemCount: number;
   /** Bytes of all keys and values. */
   readonly contentBytes: number;
+  /** How much larger the values in memory would be without compression. It is only reported, and decides nothing. */
+  readonly savedBytes: number;
   /** The charges of the items in memory. */
   readonly charges: LifetimeCharges;
   /** The number of items with an expiry. */

@@ -139,6 +139,7 @@ const SAMPLES: {
           evictedKeys: 5,
           keys: 6,
           memoryBytes: 7,
+          savedBytes: 8,
         },
       ],
     },

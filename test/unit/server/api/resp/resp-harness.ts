@@ -222,6 +222,7 @@ export class FakeNode implements NodeOperations {
         bytesMax: 0,
         tableBytes: 3_000_000,
         tableBytesMax: 4_000_000,
+        savedBytes: 700_000,
         arenas: {
           allocatedBytes: 3_200_000,
           activeBytes: 4_000_000,

@@ -218,6 +218,7 @@ function memoryRows({ c, facts }: InfoSource): readonly InfoRow[] {
     ['active_defrag_running', Number(arenas.isDefragmenting)],
     ['lazyfree_pending_objects', 0],
     ['lazyfreed_objects', 0],
+    ['compression_saved_bytes', memory.savedBytes],
   ];
 }
 

@@ -97,6 +97,7 @@ describe('INFO', () => {
       used_memory_peak_time: '1699998000',
       used_memory_peak_perc: '75.00%',
       used_memory_dataset_perc: '50.00%',
+      compression_saved_bytes: '700000',
       maxmemory_human: '0B',
       allocator_frag_ratio: '1.25',
       allocator_frag_bytes: '800000',
