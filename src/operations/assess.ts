@@ -61,6 +61,8 @@ export interface Assessment {
   readonly monitoredCommands: number | null;
   readonly concerns: readonly Concern[];
   readonly sizing: Sizing;
+  /** The predicted saving from compressed strings in one replica. `sizing` already reflects it. */
+  readonly compressionSavedBytes: number;
   /** The cluster settings that match the server's configuration. */
   readonly settings: Readonly<Record<string, string>>;
 }
@@ -87,7 +89,7 @@ async function assessServers(
 ): Promise<Assessment> {
   const { primaries, upstream } = source;
   const concerns = new Concerns(options.support);
-  const census: KeyCensus = { keys: 0, sampledKeys: 0, dataBytes: 0, types: new Map() };
+  const census: KeyCensus = { keys: 0, sampledKeys: 0, dataBytes: 0, uncompressedBytes: 0, types: new Map() };
   const commands = new Set<string>();
   const servers: ServerFacts[] = [];
   if (upstream !== null)
@@ -124,6 +126,7 @@ async function assessServers(
     monitoredCommands: monitored?.reduce((sum, seen) => sum + seen, 0) ?? null,
     concerns: concerns.list(),
     sizing,
+    compressionSavedBytes: census.uncompressedBytes - census.dataBytes,
     settings,
   };
 }

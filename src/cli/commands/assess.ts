@@ -117,6 +117,7 @@ function nextCommands({ sizing, settings }: Assessment, url: string, flags: Sour
 function describe(assessment: Assessment, next: readonly string[]): string[] {
   const { servers, keys, sampledKeys, sampledTypes, commands, monitoredCommands, concerns, sizing } =
     assessment;
+  const savedBytes = assessment.compressionSavedBytes;
   const types = Object.entries(sampledTypes).map(([type, found]) => `${found} ${lineOf(type)}`);
   return [
     ...servers.map(
@@ -130,6 +131,11 @@ function describe(assessment: Assessment, next: readonly string[]): string[] {
         : `${count(monitoredCommands, 'call')} monitored`
     }`,
     `memory: about ${bytesText(sizing.dataBytes)} for each of ${sizing.replicas} replicas`,
+    ...(savedBytes === 0
+      ? []
+      : [
+          `compression: that is a prediction from a sample of the strings; uncompressed, each replica takes about ${bytesText(sizing.dataBytes + savedBytes)}`,
+        ]),
     `nodes: ${sizing.nodes}, on machines with ${bytesText(sizing.machineBytes)} of memory each`,
     '',
     ...concerns.flatMap(({ severity, what, count: seen, examples, limit, setting }) => [

@@ -15,6 +15,7 @@ import {
 import { databaseSizesOf, inDatabase } from '../copies/redis/redis-servers.js';
 import { DATABASES } from '../copies/target.js';
 import { DEFAULT_LIMITS, type Concerns } from './concerns.js';
+import { StringSample } from './string-sample.js';
 
 /** Small pages keep the delay for the server's other clients short. */
 const PAGE_KEYS = 100;
@@ -24,6 +25,8 @@ const NAME_BYTES_SHOWN_MAX = 60;
 /** About this much of each collection is read, by its size in Redis. It covers any collection that would be packed. */
 const ELEMENT_SAMPLE_BYTES = 16 * 1024;
 const ELEMENT_SAMPLE_COUNT_MAX = 512;
+/** About this much of each server's strings is read, to see how well they compress. */
+const STRING_SAMPLE_BYTES = 16 * 1024 * 1024;
 /** What MEMORY USAGE counts for each key, and `used_memory_dataset` doesn't. */
 const REDIS_KEY_BYTES = 32;
 const LENGTH_COMMANDS: Readonly<Record<CollectionType | 'string', string>> = {
@@ -50,6 +53,8 @@ export interface KeyCensus {
   sampledKeys: number;
   /** The estimated memory for one replica of all keys. */
   dataBytes: number;
+  /** The same if no string were compressed. */
+  uncompressedBytes: number;
   /** The number of sampled keys of each type. */
   readonly types: Map<string, number>;
 }
@@ -67,16 +72,18 @@ export async function assessKeys(
   if ([...sizes.values()].includes(NaN))
     concerns.add('unchecked', 'the number of keys, because DBSIZE is rejected', address);
   const keys = [...sizes.values()].reduce((sum, size) => sum + (size || 0), 0);
-  let [sampled, bytes, redisBytes] = [0, 0, 0];
+  let [sampled, bytes, uncompressedBytes, redisBytes] = [0, 0, 0, 0];
   for (const [database, size] of sizes) {
     if (size > 0 && database >= DATABASES.length)
       concerns.add('blocker', `keys in databases above ${DATABASES.length - 1}`, `database ${database}`, {
         count: size,
       });
     const share = Number.isNaN(size) ? 1 / sizes.size : size / Math.max(1, keys);
-    for await (const key of sampleOf(connection, database, Math.ceil(keysMax * share), concerns)) {
+    const strings = new StringSample(STRING_SAMPLE_BYTES * share);
+    for await (const key of sampleOf(connection, database, Math.ceil(keysMax * share), strings, concerns)) {
       sampled++;
       bytes += key.bytes;
+      uncompressedBytes += key.uncompressedBytes;
       redisBytes += key.redisBytes;
       census.types.set(key.type, (census.types.get(key.type) ?? 0) + 1);
       checkKey(key, concerns);
@@ -90,12 +97,16 @@ export async function assessKeys(
     // A sample would miss the few large keys that often hold most of the data. So the memory that it doesn't explain
     // counts with its size in Redis.
     const explainedBytes = Math.min(usedBytes, (redisBytes * keys) / sampled);
-    const estimate = (explainedBytes * bytes) / redisBytes + usedBytes - explainedBytes;
-    bytes = estimate || usedBytes || (bytes * keys) / sampled || 0;
+    const forAllKeys = (sampledBytes: number): number => {
+      const estimate = (explainedBytes * sampledBytes) / redisBytes + usedBytes - explainedBytes;
+      return estimate || usedBytes || (sampledBytes * keys) / sampled || 0;
+    };
+    [bytes, uncompressedBytes] = [forAllKeys(bytes), forAllKeys(uncompressedBytes)];
   }
   census.keys += keys;
   census.sampledKeys += sampled;
   census.dataBytes += Math.round(bytes);
+  census.uncompressedBytes += Math.round(uncompressedBytes);
 }
 
 /** SCAN returns keys in the order of their hashes, so its first pages are a fair sample. */
@@ -103,8 +114,9 @@ async function* sampleOf(
   connection: RedisConnection,
   database: number,
   keysMax: number,
+  strings: StringSample,
   concerns: Concerns,
-): AsyncGenerator<SampledKey & { readonly redisBytes: number }> {
+): AsyncGenerator<SampledKey & { readonly redisBytes: number; readonly uncompressedBytes: number }> {
   let [cursor, left] = ['0', keysMax];
   for (let pages = keysMax / PAGE_KEYS + EXTRA_PAGES; pages > 0 && left > 0; pages--) {
     const [reply] =
@@ -136,6 +148,8 @@ async function* sampleOf(
     );
     const sized = found.map(({ key, type }, i) => {
       const [length = NaN, redisBytes = NaN] = numbers.slice(2 * i, 2 * i + 2);
+      if (type === 'string')
+        return { key, type, length, redisBytes, read: strings.readCommandOf(key, length) };
       const count = Math.min(
         ELEMENT_SAMPLE_COUNT_MAX,
         Math.floor((ELEMENT_SAMPLE_BYTES * (length || 1)) / redisBytes),
@@ -150,8 +164,31 @@ async function* sampleOf(
         sized.flatMap(({ read }) => (read ? [read] : [])),
       )) ?? [];
     for (const { key, type, length, redisBytes, read } of sized) {
+      if (type === 'string') {
+        const part = read === null ? null : replies.shift();
+        if (part instanceof ErrorReply && !part.text.startsWith('WRONGTYPE'))
+          concerns.add(
+            'warning',
+            'strings that count as uncompressed, because GETRANGE is rejected',
+            connection.address,
+          );
+        const bytes = chargeOf(
+          key.length,
+          strings.storedLengthOf(length, Buffer.isBuffer(part) ? part : null),
+        );
+        yield {
+          database,
+          key,
+          type,
+          length,
+          bytes,
+          redisBytes,
+          uncompressedBytes: chargeOf(key.length, length),
+        };
+        continue;
+      }
       // Long elements aren't read, because they take about as much memory as in Redis.
-      let bytes = type === 'string' ? chargeOf(key.length, length) : redisBytes;
+      let bytes = redisBytes;
       if (read !== null && isCollectionType(type)) {
         const elements = replies.shift();
         if (elements instanceof ErrorReply && !elements.text.startsWith('WRONGTYPE'))
@@ -162,7 +199,7 @@ async function* sampleOf(
           );
         bytes = chargeOf(key.length, estimateValueCharge(type, elementsOf(type, elements), length)) || bytes;
       }
-      yield { database, key, type, length, bytes, redisBytes };
+      yield { database, key, type, length, bytes, redisBytes, uncompressedBytes: bytes };
     }
     left = cursor === '0' || cursor === '' ? 0 : left - keys.length;
   }

@@ -1,6 +1,6 @@
 /** Tests `quorate assess`, and the way from real Redis and Valkey servers to Quorate and back. */
 import { spawn, spawnSync } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { mkdtempSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { Redis } from 'ioredis';
 import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
@@ -17,6 +17,7 @@ import { hasRedis, NO_REDIS, PROGRAM } from '../../differential/servers.js';
 import { AS_SERVER, hasOldRedis, NO_OLD_REDIS, OLD_PROGRAM } from '../../support/clients/old-redis.js';
 import { TestAuthority } from '../../support/certificates.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
+import { compressibleText } from '../../support/compressible.js';
 import { SAMPLE_COMMANDS } from '../../support/clients/sample-collections.js';
 
 const VALKEY = process.env['QUORATE_TEST_VALKEY'] ?? 'valkey-server';
@@ -276,6 +277,33 @@ describe('assess', () => {
     const { concerns, settings } = await assess(url);
     expect(settings).toMatchObject({ 'eviction.policy': 'volatile-lru' });
     expect(concerns.map(({ what }) => what).join()).toContain("volatile-random isn't supported");
+  });
+
+  it('predicts the memory of compressed strings from a bounded part of them', async (context) => {
+    if (!hasRedis()) context.skip(NO_REDIS);
+    const { url, redis } = await startServer(PROGRAM);
+    await using cluster = await testCluster({ nodes: 1, deadline: '60s' });
+    const quorate = new Redis(cluster.redisUrl);
+    onTestFinished(() => quorate.disconnect());
+    let [plainBytes, storedBytes] = [0, 0];
+    for (let i = 0; i < 600; i++) {
+      const length = i === 1 ? 3_000_000 : i % 3 === 0 ? 2000 : 100_000;
+      const value = i % 10 === 0 ? randomBytes(length) : compressibleText(i, length);
+      await Promise.all([redis.set(`page:${i}`, value), quorate.set(`page:${i}`, value)]);
+      plainBytes += length;
+      storedBytes += Number(await quorate.memory('USAGE', `page:${i}`));
+    }
+    const { sizing, compressionSavedBytes } = await assess(url);
+    expect(Math.abs(sizing.dataBytes / storedBytes - 1)).toBeLessThan(0.15);
+    expect((sizing.dataBytes + compressionSavedBytes) / plainBytes).toBeCloseTo(1, 1);
+    const sentBytes = Number(/total_net_output_bytes:(\d+)/.exec(await redis.info('stats'))?.[1]);
+    expect(sentBytes).toBeLessThan(17 * 1024 * 1024);
+    expect((await run(`assess ${url}`)).out).toContain('compression: that is a prediction');
+
+    await redis.call('ACL', 'SETUSER', 'default', '-getrange');
+    const denied = await assess(url);
+    expect(denied).toMatchObject({ verdict: 'fits', compressionSavedBytes: 0 });
+    expect(denied.concerns.map(({ what }) => what).join()).toContain('GETRANGE is rejected');
   });
 
   it('works over TLS with the documented permissions, samples few keys, and says what it was denied', async () => {
