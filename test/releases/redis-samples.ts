@@ -37,6 +37,7 @@ function underRules(prefix: string): string[] {
     `SET cold:${prefix}expiring value PXAT ${EXPIRY_MS}`,
     ...times(20, (i) => `SETRANGE cold:${prefix}${i} 5000 end`),
     `SETRANGE cold:${prefix}large 100000 end`,
+    `SET cold:${prefix}compressed ${'page'.repeat(500)}`,
   ];
 }
 
@@ -56,6 +57,8 @@ function strings(prefix: string): string[] {
     `INCRBYFLOAT ${prefix}float 0.1`,
     `SETRANGE ${prefix}large 300000 end`,
     `APPEND ${prefix}large !`,
+    `SET ${prefix}compressed ${'page'.repeat(20_000)} PXAT ${EXPIRY_MS}`,
+    `MSET {${prefix}}compressed ${'page'.repeat(500)} {${prefix}}plain value`,
     `SETBIT ${prefix}bits 100 1`,
     `PFADD ${prefix}hyperloglog a b c`,
     `PFADD ${prefix}dense-hyperloglog ${times(3000, String).join(' ')}`,

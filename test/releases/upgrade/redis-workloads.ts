@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 
 import { ReplyError, RespClient, type Reply } from '../../../chaos/clients/resp-client.js';
 import type { ServerNode } from '../../../chaos/processes/process-cluster.js';
+import { compressibleText } from '../../support/compressible.js';
 import { Counter, INCREMENT_ALL, Interrupted, keysAcrossShards, type Workload } from './load.js';
 
 const NOT_APPLIED = ['TRYAGAIN', 'CLUSTERDOWN', 'LOADING'];
@@ -80,8 +81,21 @@ function flush(connection: Connection, keys: string[], database: number): Worklo
   };
 }
 
+/** These writes are in flight when compression begins. Each round has new keys, as in `flush`. */
+function largeStrings(connection: Connection, keys: string[]): Workload['round'] {
+  let round = 0;
+  return async () => {
+    const text = compressibleText(++round, 70_000);
+    const key = `${keys[round % keys.length]}:${round}`;
+    const call = async (...command: string[]): Promise<Reply | undefined> =>
+      accepted((await connection.send([command]))[0]);
+    await call('SET', key, text);
+    assert.ok((await call('GETDEL', key)) === text, `${key} has changed`);
+  };
+}
+
 export function redisWorkloads(node: ServerNode): Workload[] {
-  return [pipeline, transaction, script, flush].map((create) => ({
+  return [pipeline, transaction, script, flush, largeStrings].map((create) => ({
     name: `${create.name} at node ${node.number}`,
     round: create(new Connection(node), keysAcrossShards(`${create.name}:${node.number}`), node.number),
   }));

@@ -14,6 +14,7 @@ import type { CacheClient } from '../../../src/roots/sdk.js';
 import { runOn } from '../record.js';
 import { checkSdkSamples, writeSdkSamples, type WrittenSample } from '../sdk-samples.js';
 import type { Build } from './builds.js';
+import { LargeStrings } from './large-strings.js';
 import { Load } from './load.js';
 import { redisWorkloads } from './redis-workloads.js';
 import { sdkWorkloads } from './sdk-workloads.js';
@@ -54,11 +55,13 @@ export async function runUpgrade({ sandbox, release, current, note }: UpgradeRun
     ...sdkWorkloads(oldSdk, release.version),
     ...sdkWorkloads(newSdk, current.version),
   ]);
+  const largeStrings = new LargeStrings(nodes, [oldSdk, newSdk]);
 
   async function checked(step: string, clusterVersion = release.clusterVersion): Promise<void> {
     // The preferred leaders are spread over the nodes, so each build leads some shards.
     await settleLeaders(third.grpc);
     await load.advance(ROUNDS_PER_STEP);
+    await largeStrings.check();
     await runOn(third, 'shard', 'verify');
     assert.equal((await status()).clusterVersion, clusterVersion);
     const errors = nodes.flatMap((node) => node.log().match(/^.*"level":"(error|fatal)".*$/gm) ?? []);
@@ -97,6 +100,7 @@ export async function runUpgrade({ sandbox, release, current, note }: UpgradeRun
   await (
     await writeSamples('before')
   )();
+  await largeStrings.write('before', 'plain');
   await checked(`all nodes run ${release.version}`);
 
   await restart(first, current);
@@ -108,6 +112,7 @@ export async function runUpgrade({ sandbox, release, current, note }: UpgradeRun
   // A backup makes the shards write checkpoints, so the release has to load those and then replay the log.
   await cli(current, 'backup', 'create', 'backup');
   const checkMiddleSamples = await writeSamples('middle');
+  await largeStrings.write('middle', 'plain');
   await checked(`all nodes run ${current.version}`);
 
   await restart(first, release, 'SIGKILL');
@@ -119,6 +124,12 @@ export async function runUpgrade({ sandbox, release, current, note }: UpgradeRun
   await cli(current, 'upgrade', 'finish', '--yes');
   await until(async () => (await status()).shardsBehind.length === 0, 'every shard has the new version');
   await checked('the upgrade is finished', current.clusterVersion);
+  await largeStrings.write('after', 'compressed');
+  await cli(current, 'backup', 'create', 'newer-backup');
+  const refused = await sandbox.start(['backup', 'verify', 'newer-backup'], { program: release.program })
+    .ended;
+  assert.match(refused.err, /has cluster version \d+, but this build supports/);
+  await cli(current, 'shard', 'split', '2');
   await restart(second, current, 'SIGKILL');
   await checkFirstSamples();
   await (

@@ -1,6 +1,6 @@
 /**
- * Simulates a newer build with a copy of the current build that also supports a synthetic next cluster version. It edits
- * the bundled program, because `makeEditedBuild` doesn't edit the CLI.
+ * Simulates a newer build with a copy of the current build that also supports a synthetic next cluster version, or an
+ * older build with one that supports fewer. It edits the bundled program, because `makeEditedBuild` doesn't edit the CLI.
  */
 import { cpSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -14,6 +14,11 @@ const VERSION_MAX = /KNOWN_VERSIONS\s*=\s*(?:\(\$hits[^{]*?,\s*)?\{\s*min:\s*\w+
 
 /** Creates the build in `directory`, and returns the script to run. */
 export function makeNewerBuild(directory: string): string {
+  return makeBuild(directory, NEXT_VERSION);
+}
+
+/** Like `makeNewerBuild`, for a build whose newest cluster version is `versionMax`. */
+export function makeBuild(directory: string, versionMax: number): string {
   const bin = path.join(directory, 'dist', 'bin');
   cpSync('dist/bin', bin, { recursive: true });
   cpSync('package.json', path.join(directory, 'package.json'));
@@ -22,6 +27,10 @@ export function makeNewerBuild(directory: string): string {
     .map((name) => path.join(bin, name))
     .filter((file) => /\.c?js$/.test(file) && VERSION_MAX.test(readFileSync(file, 'utf8')));
   if (files.length === 0) throw new Error(`no file in dist/bin matches ${VERSION_MAX}`);
-  for (const file of files) writeFileSync(file, readFileSync(file, 'utf8').replace(VERSION_MAX, '$& + 1'));
+  for (const file of files)
+    writeFileSync(
+      file,
+      readFileSync(file, 'utf8').replace(VERSION_MAX, `$& + (${versionMax - KNOWN_VERSIONS.max})`),
+    );
   return path.join(bin, 'quorate.js');
 }
