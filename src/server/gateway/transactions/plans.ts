@@ -311,7 +311,7 @@ function planFirstPop({ command, keys, args }: Parsed, call: Call, map: ShardMap
         results.findIndex((exists) => equalBytes(exists, ONE)),
       )
     ] as Key;
-    const pop = pieceOf(command?.name ?? '', key, ['1', key.bytes, ...args.slice(1 + keys.length)], map);
+    const pop = pieceOf(command as Command, key, ['1', key.bytes, ...args.slice(1 + keys.length)], map);
     return { pieces: [pop], join: ([popped]) => popped as Uint8Array };
   };
   return { pieces: keys.map((_, at) => call('exists', at)), join: null, next };
