@@ -38,6 +38,10 @@ const FORMS = ['string', 'json', 'bytes', 'raw'] as const;
 /** The payload of these codecs is what a Redis client would have stored. */
 const BARE_CODECS = ['', 'string', 'number', 'json', 'bytes'];
 
+export function isBytesForm(form: ValueForm | undefined): boolean {
+  return form === 'bytes' || form === 'raw';
+}
+
 /** Throws INVALID_ARGUMENT. */
 export function readForm(given: unknown): ValueForm | undefined {
   return given === undefined ? undefined : readChoice('as', given, FORMS);

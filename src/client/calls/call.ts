@@ -44,6 +44,8 @@ export class Call<T> implements ClientOperation {
   ttlOnly = false;
   envelopeOnly = false;
   isUncounted = false;
+  returnsBytes = false;
+  staysPlain = false;
   consistency: Consistency = Consistency.linearizable;
   isForAnyReplica = false;
   maxStalenessMs = 0;

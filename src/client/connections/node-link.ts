@@ -231,7 +231,7 @@ export class NodeLink {
   /**
    * Adds an operation to the message that `flush` sends. `leftMs` is the time until its deadline. `sequence` and
    * `lowestPending` apply only to a write in a session (see `RequestHeader` in cache.proto). See
-   * `PipelineRequestWriter.inShard` for `shard`, `isResolve` and `isIndependent`.
+   * `PipelineRequestWriter.inShard` for `shard`, `isResolve` and `isIndependent`. `compressed` replaces the value.
    */
   add(
     inFlight: InFlight,
@@ -246,6 +246,7 @@ export class NodeLink {
     isResolve = false,
     order: Order = Order.strict,
     isIndependent = false,
+    compressed: Uint8Array | null = null,
   ): void {
     const bytes = operationBytes(operation);
     if (this.batchCount > 0 && (order !== this.header.order || !this.fits(operation, bytes, leftMs, session)))
@@ -266,7 +267,7 @@ export class NodeLink {
     }
     if (session !== null) this.writer.inSession(sequence, lowestPending);
     this.writer.inShard(shard, isResolve, isIndependent);
-    writeOperation(this.writer, id, operation);
+    writeOperation(this.writer, id, operation, compressed);
     this.batchCount++;
     this.batchBytes += bytes;
     if (this.sentCount === 0) this.waitingSince = this.ports.clock.monoMs();

@@ -31,6 +31,8 @@ export interface OperationReply {
   readonly bytes: Uint8Array;
   readonly valueStart: number;
   readonly valueEnd: number;
+  /** True if `bytes` is exactly the value, and may be kept (see `ClientOperation.returnsBytes`). */
+  readonly isOwned?: boolean;
   readonly version: number;
   /**
    * The result's `number` field, such as the sum of an increment. It is a bigint only outside the safe integer range.
@@ -71,6 +73,10 @@ export interface ClientOperation {
   readonly envelopeOnly?: boolean;
   /** True for a get that the cluster should leave out of the hit rate (see dispatch/read-reports.ts). */
   readonly isUncounted?: boolean;
+  /** True for a get whose caller receives the stored bytes. A compressed value is then expanded into a buffer of its own. */
+  readonly returnsBytes?: boolean;
+  /** True for a write whose value must never be compressed, or has turned out not to shrink. */
+  staysPlain?: boolean;
   /** True for a `call` whose command is known not to write. */
   readonly isReadCommand?: boolean;
   /** True for one of a script's first runs. Later operations on `key` aren't sent until it has a response. */
@@ -154,22 +160,28 @@ export function operationBytes(operation: ClientOperation): number {
   );
 }
 
-/** Writes the operation to a message, with this ID. */
-export function writeOperation(w: PipelineRequestWriter, id: number, operation: ClientOperation): void {
-  const { kind, key, value, expiryKind, expiryMs, condition, keepTtl, expectedVersion, delta, withMeta } =
-    operation;
+/** Writes the operation to a message, with this ID. `compressed` replaces its value. */
+export function writeOperation(
+  w: PipelineRequestWriter,
+  id: number,
+  operation: ClientOperation,
+  compressed: Uint8Array | null = null,
+): void {
+  const { kind, key, expiryKind, expiryMs, condition, keepTtl, expectedVersion, delta, withMeta } = operation;
+  const value = compressed ?? operation.value;
+  const mode = compressed !== null ? 'compressed' : operation.staysPlain === true ? 'staysPlain' : 'usual';
   switch (kind) {
     case OperationKind.get:
-      w.get(id, key, withMeta, operation.ttlOnly, operation.envelopeOnly, operation.isUncounted);
+      w.get(id, key, withMeta, operation.ttlOnly, operation.envelopeOnly, operation.isUncounted, withMeta);
       return;
     case OperationKind.set:
-      w.set(id, key, value, expiryKind, expiryMs, condition, keepTtl);
+      w.set(id, key, value, expiryKind, expiryMs, condition, keepTtl, mode);
       return;
     case OperationKind.delete:
       w.delete(id, key);
       return;
     case OperationKind.compareAndSet:
-      w.compareAndSet(id, key, expectedVersion, value, expiryKind, expiryMs, keepTtl);
+      w.compareAndSet(id, key, expectedVersion, value, expiryKind, expiryMs, keepTtl, mode);
       return;
     case OperationKind.compareAndDelete:
       w.compareAndDelete(id, key, expectedVersion);

@@ -6,6 +6,8 @@
  * shard. Outdated information only costs an extra hop between nodes, because every node serves every key.
  */
 import {
+  EMPTY_BYTES,
+  encodeUtf8,
   historyOfTerm,
   NO_PLACEMENTS,
   SLOT_COUNT,
@@ -51,6 +53,8 @@ export class RouteTable {
   placements = NO_PLACEMENTS;
   /** Sorted by prefix. Empty if the cluster doesn't say which keys it may evict. */
   evictedPrefixes: readonly EvictedPrefix[] = [];
+  /** The prefixes of the keys whose values are sent plain. All keys have the empty one. */
+  plainPrefixes: readonly Uint8Array[] = [EMPTY_BYTES];
   /** Increases whenever a map assigns keys to other slots or slots to other shards, or comes from a new cluster. */
   changeCount = 0;
   /** Called when a shard's term shows that the shard may have lost acknowledged writes. */
@@ -86,6 +90,8 @@ export class RouteTable {
       this.book?.advertise(nodes.map(({ grpc, zone }) => ({ address: grpc, zone })));
       this.shards = map.shards;
       this.evictedPrefixes = map.evictedPrefixes ?? [];
+      const plainPrefixes = map.acceptsCompressed === true ? (map.plainPrefixes ?? []) : [''];
+      this.plainPrefixes = plainPrefixes.map((prefix) => encodeUtf8(prefix));
       this.replicas.clear();
       this.locals.clear();
       for (const { id, nodes } of map.shards) this.replicas.set(id, nodes);

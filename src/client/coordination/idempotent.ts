@@ -13,6 +13,7 @@ import {
   QuorateError,
   RESULT_MARK,
   RUNNING_MARK,
+  stayingPlain,
 } from '../../foundation/base/index.js';
 import { runCallback } from '../calls/call-errors.js';
 import type { PlatformSignal } from '../calls/waits.js';
@@ -151,7 +152,7 @@ async function keep(
     if (await lease.replace(record, ttlMs, isOptional)) return;
     // The lease was lost. That is harmless if no other caller has taken the key since.
     const { applied } = await deps.runner.run('idempotent', {}, () =>
-      compareAndSetCall(key, 0, record, { ttl: ttlMs }),
+      compareAndSetCall(key, 0, record, stayingPlain({ ttl: ttlMs })),
     );
     if (!applied) throw new Error("this caller's lease was lost, and another caller has taken the key");
   };

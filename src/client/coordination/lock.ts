@@ -8,6 +8,7 @@ import {
   equalBytes,
   isLackOfMemory,
   QuorateError,
+  stayingPlain,
   type MonoMs,
 } from '../../foundation/base/index.js';
 import type { CancelTimer } from '../../foundation/ports/index.js';
@@ -260,7 +261,7 @@ export class Lease {
   /** Ends the lease, and replaces the key's value. For `isOptional`, see `Call.asOptional`. */
   replace(value: Uint8Array, ttlMs: number, isOptional: boolean): Promise<boolean> {
     return this.endWith({}, () => {
-      const call = compareAndSetCall(this.key, this.version, value, { ttl: ttlMs });
+      const call = compareAndSetCall(this.key, this.version, value, stayingPlain({ ttl: ttlMs }));
       return isOptional ? call.asOptional() : call;
     });
   }
@@ -301,7 +302,7 @@ export class Lease {
 
   private writeCall(): Call<unknown> {
     const value = this.valueFor(this.owner, this.token);
-    return compareAndSetCall(this.key, this.version, value, { ttl: this.ttlMs });
+    return compareAndSetCall(this.key, this.version, value, stayingPlain({ ttl: this.ttlMs }));
   }
 
   private touchCall(ttlMs: number): Call<{ readonly applied: boolean }> {

@@ -16,6 +16,7 @@
 import {
   AddressBook,
   Backoff,
+  BUFFERS,
   ERROR_REASONS,
   isInMemory,
   KnownAddress,
@@ -31,6 +32,7 @@ import {
   type ReadReport,
 } from '../../foundation/cache-codec/index.js';
 import type { CancelTimer, ClientTransport, Clock, Entropy, Timers } from '../../foundation/ports/index.js';
+import { expandValue, ValueCompressor } from '../connections/compression.js';
 import { LinkPool } from '../connections/link-pool.js';
 import type { NodeLink } from '../connections/node-link.js';
 import {
@@ -131,6 +133,7 @@ export class RequestDispatcher {
   /** What `releaseTimer` will send, by session and shard. */
   private readonly releases = new Map<ClientSession, Map<number, { link: NodeLink; below: number }>>();
   private readonly limits = new StreamLimits();
+  private readonly compressor = new ValueCompressor();
   private sessionTurn = 0;
   private reportTurn = 0;
   private isTurnScheduled = false;
@@ -385,6 +388,7 @@ export class RequestDispatcher {
     if (this.isClosed) return;
     const { queues, routes } = this;
     const now = this.ports.clock.monoMs();
+    this.compressor.beginTurn();
     queues.remap((slot) => routes.shardOf(slot), routes.placements);
     for (const queue of queues.takeReady()) if (routes.isKnown) this.send(queue, now);
     this.askForSession(now);
@@ -467,10 +471,12 @@ export class RequestDispatcher {
     const queue = queues.queueOf(pendingIndex);
     const { shard, inFlight } = queue;
     queues.onSent(pendingIndex);
+    const operation = table.operation(pendingIndex);
+    const compressed = this.compressor.compressedValueOf(operation, this.routes);
     link.add(
       inFlight,
       table.idOf(pendingIndex),
-      table.operation(pendingIndex),
+      operation,
       table.deadlineOf(pendingIndex) - now,
       this.routes.version,
       table.sessionOf(pendingIndex)?.grant ?? null,
@@ -482,7 +488,9 @@ export class RequestDispatcher {
       table.isInDoubt(pendingIndex),
       isUnordered(queue) ? Order.none : Order.strict,
       isIndependent(queue),
+      compressed,
     );
+    if (compressed !== null) BUFFERS.give(compressed);
     queue.wantsTrial = false;
     if (this.limits.isSpent(link, now)) this.links.retire(link);
   }
@@ -530,6 +538,7 @@ export class RequestDispatcher {
         const pendingIndex = queues.sentOn(link, reader.id);
         if (pendingIndex === NO_INDEX) continue;
         if (reader.waiting) this.onWaiting(pendingIndex, link);
+        else if (reader.isCompressed) this.onCompressedResult(pendingIndex, link);
         else this.onResult(pendingIndex, link);
       }
     } catch (error) {
@@ -551,6 +560,12 @@ export class RequestDispatcher {
     if (batch !== null) batch.repliedAt = now;
     this.waitedMs += Math.min(now - this.busyAt, WAITING_REPORT_MS_MAX);
     this.busyAt = this.queues.queueOf(pendingIndex).main.busyAt = now;
+  }
+
+  private onCompressedResult(pendingIndex: number, link: NodeLink): void {
+    const plain = expandValue(this.reader, this.queues.table.operation(pendingIndex));
+    this.onResult(pendingIndex, link);
+    BUFFERS.give(plain);
   }
 
   private onResult(pendingIndex: number, link: NodeLink): void {

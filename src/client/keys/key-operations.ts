@@ -26,7 +26,7 @@ import {
   ttlOf,
   type LiveReader,
 } from './live-values.js';
-import { decodeBare, decodeInForm, readForm, toStored, type ValueForm } from '../value-forms.js';
+import { decodeBare, decodeInForm, isBytesForm, readForm, toStored, type ValueForm } from '../value-forms.js';
 import type { Applied, Entry, FormOptions, IncrementOptions, KeyClient, Written } from './key-client.js';
 import {
   compareAndDeleteCall,
@@ -95,7 +95,8 @@ export class KeyOperations implements KeyClient {
       return liveCall<Entry<T> | undefined>(this.deps, key, options, {
         missing: () => undefined,
         withFreshMs: (entry, freshMs) => entry && { ...entry, ttlMs: ttlOf(freshMs) },
-        bare: (bytes, ...meta) => entryOf(values.bare(bytes, ...meta), ...meta),
+        bare: (bytes, version, freshMs, isOwned) =>
+          entryOf(values.bare(bytes, version, freshMs, isOwned), version, freshMs),
         enveloped: (entry, ...meta) => entryOf(values.enveloped(entry, ...meta), ...meta),
       });
     });
@@ -273,7 +274,8 @@ export class KeyOperations implements KeyClient {
     const reader: LiveReader<unknown> = {
       withFreshMs: (value) => value,
       missing: () => undefined,
-      bare: (bytes) => decodeBare(bytes, form),
+      bare: (bytes, _version, _freshMs, isOwned) =>
+        isOwned && isBytesForm(form) ? bytes : decodeBare(bytes, form),
       enveloped: (entry) => decodeInForm(this.deps.formats, entry, form),
     };
     this.valueReaders.set(form, reader);

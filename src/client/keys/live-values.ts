@@ -14,7 +14,7 @@ import { checkKey, type Key } from '../keys-and-values.js';
 import { readCall } from './operations.js';
 import { TagCheck } from './tag-check.js';
 import type { TagState } from './tags.js';
-import { unreadable, type ValueForm } from '../value-forms.js';
+import { isBytesForm, unreadable, type ValueForm } from '../value-forms.js';
 
 export interface EntryState {
   /**
@@ -50,9 +50,9 @@ export interface LiveReader<T> {
   missing(version: number): T;
   /**
    * Called for a value without an envelope (the SDK's header with metadata such as tags). `bytes` is a view that is
-   * valid only during this call.
+   * valid only during this call, unless `isOwned` is true.
    */
-  bare(bytes: Uint8Array, version: number, freshMs: number): T;
+  bare(bytes: Uint8Array, version: number, freshMs: number, isOwned: boolean): T;
   enveloped(entry: StoredEntry, version: number, freshMs: number): T;
 }
 
@@ -118,8 +118,9 @@ export function sharedReplyReader<T>(
   return replyReaderOf(deps, { as }, reader, startSoon, null) as ReplyReader<T>;
 }
 
-export function liveCallWith<T>(key: Key, options: ReadOptions | undefined, read: ReplyReader<T>): Call<T> {
+export function liveCallWith<T>(key: Key, options: LiveOptions | undefined, read: ReplyReader<T>): Call<T> {
   const call = readCall(key, options, read);
+  call.returnsBytes = isBytesForm(options?.as);
   call.withMeta = true;
   return call;
 }
@@ -132,12 +133,13 @@ function replyReaderOf<T, Later>(
   started: TagCheck | null,
 ): ReplyReader<T | Later> {
   const remaining = remainingOf(deps, options);
-  return ({ found, bytes, valueStart, valueEnd, version, ttlMs }, key = EMPTY_BYTES) => {
+  return ({ found, bytes, valueStart, valueEnd, version, ttlMs, isOwned = false }, key = EMPTY_BYTES) => {
     // If the value still has tags, they are noted again below.
     if (started !== null) deps.knownTags.forget(decodeUtf8(key));
     if (!found) return reader.missing(0);
     const stored = bytes.subarray(valueStart, valueEnd);
-    if (!hasEnvelope(stored) || options?.as === 'raw') return reader.bare(stored, version, ttlMs || Infinity);
+    if (!hasEnvelope(stored) || options?.as === 'raw')
+      return reader.bare(stored, version, ttlMs || Infinity, isOwned);
     const entry = parseEntry(reader.withFreshMs ? stored : copyBytes(stored));
     if (entry.kind !== EntryKind.value) return reader.missing(version);
     const early =

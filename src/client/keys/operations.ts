@@ -6,6 +6,7 @@ import {
   encodeUtf8,
   equalBytes,
   QuorateError,
+  staysPlain,
   UNPLACED,
   type ScanRange,
   type Slot,
@@ -98,6 +99,7 @@ export function setCall<T>(
   const call = new Call(OperationKind.set, encodeCallKey(key), read);
   call.value = encodeValue(value);
   call.condition = condition;
+  call.staysPlain = staysPlain(expiry);
   setExpiry(call, expiry);
   return call;
 }
@@ -111,6 +113,7 @@ export function compareAndSetCall(
   const call = new Call(OperationKind.compareAndSet, encodeCallKey(key), readApplied);
   call.expectedVersion = readVersion(version);
   call.value = encodeValue(value);
+  call.staysPlain = staysPlain(expiry);
   setExpiry(call, expiry);
   return call;
 }

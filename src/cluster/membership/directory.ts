@@ -14,7 +14,7 @@ import {
   type NodeId,
   type Term,
 } from '../../foundation/base/index.js';
-import { evictedPrefixesOf } from '../../foundation/settings/index.js';
+import { evictedPrefixesOf, plainPrefixesOf } from '../../foundation/settings/index.js';
 import type { ClusterDirectory, ShardMap } from '../../foundation/topology/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { Timers } from '../../foundation/ports/index.js';
@@ -52,6 +52,10 @@ export class Directory implements ClusterDirectory {
 
   evictedPrefixes(): readonly EvictedPrefix[] {
     return evictedPrefixesOf(this.deps.view.state);
+  }
+
+  plainPrefixes(): readonly string[] {
+    return plainPrefixesOf(this.deps.view.state);
   }
 
   leaderOf(shard: GroupId): NodeId {

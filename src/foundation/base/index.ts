@@ -4,6 +4,7 @@ export * from './addresses/index.js';
 export * from './allocations.js';
 export * from './assert.js';
 export * from './lease-values.js';
+export * from './stays-plain.js';
 export * from './tag-markers.js';
 export * from './backoff.js';
 export * from './bounded-queue.js';

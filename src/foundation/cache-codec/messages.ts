@@ -53,6 +53,9 @@ export const NO_HEADER: RequestHeader = Object.freeze(REQUEST_HEADER.create());
 /** The limit on the prefixes in a `ReadReport`. */
 export const REPORTED_PREFIXES_MAX = 256;
 
+/** The most that a client's compressed value may hold. A node can check or expand this much without pausing. */
+export const SENT_COMPRESSED_BYTES_MAX = 512 * 1024;
+
 /** The fields common to all single-key requests. */
 export interface KeyRequest {
   readonly header: RequestHeader;

@@ -44,6 +44,9 @@ const LONG_TAG_BYTES = 2;
 const PIECE_BYTES_MIN = 1024;
 const NO_PIECES: readonly Uint8Array[] = [];
 
+/** How a set or a compare-and-set treats its value. `compressed` means that the value is in that form already. */
+export type ValueMode = 'usual' | 'staysPlain' | 'compressed';
+
 /**
  * Writes a batch of operations. Keys and values are copied immediately. Lengths are computed up front, so bytes never
  * have to be moved.
@@ -122,17 +125,20 @@ export class PipelineRequestWriter {
     ttlOnly = false,
     envelopeOnly = false,
     isUncounted = false,
+    acceptsCompressed = false,
   ): void {
     const bytes =
       flagFieldBytes(withMeta) +
       flagFieldBytes(ttlOnly) +
       flagFieldBytes(envelopeOnly) +
-      flagFieldBytes(isUncounted);
+      flagFieldBytes(isUncounted) +
+      flagFieldBytes(acceptsCompressed);
     let at = this.open(id, key, OperationKind.get, bytes);
     at = putFlagField(this.w.buffer, at, GetOperationTag.withMeta, withMeta);
     at = putFlagField(this.w.buffer, at, GetOperationTag.ttlOnly, ttlOnly);
     at = putFlagField(this.w.buffer, at, GetOperationTag.envelopeOnly, envelopeOnly);
-    this.close(putFlagField(this.w.buffer, at, GetOperationTag.uncounted, isUncounted));
+    at = putFlagField(this.w.buffer, at, GetOperationTag.uncounted, isUncounted);
+    this.close(putFlagField(this.w.buffer, at, GetOperationTag.acceptsCompressed, acceptsCompressed));
   }
 
   /** `condition` is a `CacheSetCondition`. `expiryMs` is ignored if `expiryKind` is `none`. */
@@ -144,22 +150,25 @@ export class PipelineRequestWriter {
     expiryMs: number,
     condition: number,
     keepTtl: boolean,
+    mode: ValueMode = 'usual',
   ): void {
     let at = this.open(
       id,
       key,
-      OperationKind.set,
+      mode === 'compressed' ? OperationTag.compressedSet >>> 3 : OperationKind.set,
       bytesFieldBytes(value.length) +
         expiryFieldBytes(expiryKind, expiryMs) +
         integerFieldBytes(condition) +
-        flagFieldBytes(keepTtl),
+        flagFieldBytes(keepTtl) +
+        flagFieldBytes(mode === 'staysPlain'),
       this.gapFor(value),
     );
     const target = this.w.buffer;
     at = this.putValue(at, SetOperationTag.value, value);
     at = putExpiryField(target, at, SetOperationTag.expiry, expiryKind, expiryMs);
     at = putUint32Field(target, at, SetOperationTag.condition, condition);
-    this.close(putFlagField(target, at, SetOperationTag.keepTtl, keepTtl));
+    at = putFlagField(target, at, SetOperationTag.keepTtl, keepTtl);
+    this.close(putFlagField(target, at, SetOperationTag.staysPlain, mode === 'staysPlain'));
   }
 
   delete(id: number, key: Uint8Array): void {
@@ -175,22 +184,25 @@ export class PipelineRequestWriter {
     expiryKind: CacheExpiryKind,
     expiryMs: number,
     keepTtl: boolean,
+    mode: ValueMode = 'usual',
   ): void {
     let at = this.open(
       id,
       key,
-      OperationKind.compareAndSet,
+      mode === 'compressed' ? OperationTag.compressedCompareAndSet >>> 3 : OperationKind.compareAndSet,
       integerFieldBytes(expectedVersion) +
         bytesFieldBytes(value.length) +
         expiryFieldBytes(expiryKind, expiryMs) +
-        flagFieldBytes(keepTtl),
+        flagFieldBytes(keepTtl) +
+        flagFieldBytes(mode === 'staysPlain'),
       this.gapFor(value),
     );
     const target = this.w.buffer;
     at = putIntegerField(target, at, CompareAndSetOperationTag.expectedVersion, expectedVersion);
     at = this.putValue(at, CompareAndSetOperationTag.value, value);
     at = putExpiryField(target, at, CompareAndSetOperationTag.expiry, expiryKind, expiryMs);
-    this.close(putFlagField(target, at, CompareAndSetOperationTag.keepTtl, keepTtl));
+    at = putFlagField(target, at, CompareAndSetOperationTag.keepTtl, keepTtl);
+    this.close(putFlagField(target, at, CompareAndSetOperationTag.staysPlain, mode === 'staysPlain'));
   }
 
   compareAndDelete(id: number, key: Uint8Array, expectedVersion: number): void {
@@ -250,9 +262,9 @@ export class PipelineRequestWriter {
    * message. Returns the position at which the caller must write the message. The caller then calls `close` with the
    * message's end position. If an assertion fails in between, the operation isn't added.
    */
-  private open(id: number, key: Uint8Array, kind: OperationKind, kindBytes: number, gapBytes = 0): number {
+  private open(id: number, key: Uint8Array, kindField: number, kindBytes: number, gapBytes = 0): number {
     const w = this.w;
-    const kindTag = kind * 8 + WireType.bytes;
+    const kindTag = kindField * 8 + WireType.bytes;
     const bytes =
       integerFieldBytes(id) +
       bytesFieldBytes(key.length) +
@@ -319,6 +331,10 @@ export class PipelineRequestReader implements ExpirySlots {
   ttlOnly = false;
   envelopeOnly = false;
   isUncounted = false;
+  acceptsCompressed = false;
+  /** Whether the value of a set or a compare-and-set is in the compressed form. */
+  isCompressed = false;
+  staysPlain = false;
   /** A `CacheSetCondition`, or an unknown number from a newer client. */
   condition = 0;
   keepTtl = false;
@@ -393,6 +409,9 @@ export class PipelineRequestReader implements ExpirySlots {
       else if (tag === OperationTag.shard) this.shard = r.uint32();
       else if (tag === OperationTag.resolve) this.isResolve = r.bool();
       else if (tag === OperationTag.independent) this.isIndependent = r.bool();
+      else if (tag === OperationTag.compressedSet) this.readKind(r, OperationKind.set, true);
+      else if (tag === OperationTag.compressedCompareAndSet)
+        this.readKind(r, OperationKind.compareAndSet, true);
       else {
         const field = tag >>> 3;
         const isKind = (field >= OperationKind.get && field <= OperationKind.persist) || isShardKind(field);
@@ -407,8 +426,9 @@ export class PipelineRequestReader implements ExpirySlots {
    * Reads the operation's oneof. If it is set more than once, the last kind wins. If the same single-key kind occurs
    * twice, its fields are merged.
    */
-  private readKind(r: WireReader, kind: OperationKind): void {
-    if (kind !== this.kind) this.clearKind(kind);
+  private readKind(r: WireReader, kind: OperationKind, isCompressed = false): void {
+    if (kind !== this.kind || isCompressed !== this.isCompressed) this.clearKind(kind);
+    this.isCompressed = isCompressed;
     if (isShardKind(kind)) return this.readValue(r);
     const outerEnd = r.enter();
     while (!r.atEnd) {
@@ -426,6 +446,7 @@ export class PipelineRequestReader implements ExpirySlots {
         else if (tag === GetOperationTag.ttlOnly) this.ttlOnly = r.bool();
         else if (tag === GetOperationTag.envelopeOnly) this.envelopeOnly = r.bool();
         else if (tag === GetOperationTag.uncounted) this.isUncounted = r.bool();
+        else if (tag === GetOperationTag.acceptsCompressed) this.acceptsCompressed = r.bool();
         else return false;
         return true;
       case OperationKind.set:
@@ -433,6 +454,7 @@ export class PipelineRequestReader implements ExpirySlots {
         else if (tag === SetOperationTag.expiry) readExpiry(r, this);
         else if (tag === SetOperationTag.condition) this.condition = r.uint32();
         else if (tag === SetOperationTag.keepTtl) this.keepTtl = r.bool();
+        else if (tag === SetOperationTag.staysPlain) this.staysPlain = r.bool();
         else return false;
         return true;
       case OperationKind.compareAndSet:
@@ -440,6 +462,7 @@ export class PipelineRequestReader implements ExpirySlots {
         else if (tag === CompareAndSetOperationTag.value) this.readValue(r);
         else if (tag === CompareAndSetOperationTag.expiry) readExpiry(r, this);
         else if (tag === CompareAndSetOperationTag.keepTtl) this.keepTtl = r.bool();
+        else if (tag === CompareAndSetOperationTag.staysPlain) this.staysPlain = r.bool();
         else return false;
         return true;
       case OperationKind.compareAndDelete:
@@ -479,6 +502,7 @@ export class PipelineRequestReader implements ExpirySlots {
     this.ttlOnly = false;
     this.envelopeOnly = false;
     this.isUncounted = false;
+    this.acceptsCompressed = this.isCompressed = this.staysPlain = false;
     this.condition = 0;
     this.keepTtl = false;
     this.expiryKind = CacheExpiryKind.none;

@@ -82,6 +82,7 @@ export class PipelineResponseWriter {
     version: number,
     number: number | bigint | null,
     ttlMs: number,
+    isCompressed = false,
   ): void {
     const w = this.w;
     const valueBytes = value === null ? 0 : valueEnd - valueStart;
@@ -92,7 +93,8 @@ export class PipelineResponseWriter {
       bytesFieldBytes(valueBytes) +
       integerFieldBytes(version) +
       (number === null ? 0 : sint64FieldBytes(number)) +
-      integerFieldBytes(ttlMs);
+      integerFieldBytes(ttlMs) +
+      flagFieldBytes(isCompressed);
     w.reserve(1 + varintBytes(bytes) + bytes);
     const target = w.buffer;
     let at = w.length;
@@ -106,6 +108,7 @@ export class PipelineResponseWriter {
     at = putIntegerField(target, at, OperationResultTag.version, version);
     if (number !== null) at = putSint64Field(target, at, OperationResultTag.number, number);
     at = putIntegerField(target, at, OperationResultTag.ttlMs, ttlMs);
+    at = putFlagField(target, at, OperationResultTag.isCompressed, isCompressed);
     if (at !== end) assert(false, `result ends at ${at}, not ${end}`);
     w.length = at;
     this.results++;
@@ -251,6 +254,9 @@ export class PipelineResponseReader {
   /** The value or, for a transaction, scan or call, the encoded `TransactionResult`, `ScanPage` or `Reply`. */
   valueStart = 0;
   valueEnd = 0;
+  isCompressed = false;
+  /** True if `bytes` is exactly the value, and nothing else uses its memory. */
+  isOwned = false;
   version = 0;
   /** A number if it is a safe integer, otherwise a bigint. */
   number: number | bigint = 0;
@@ -312,7 +318,7 @@ export class PipelineResponseReader {
     this.version = 0;
     this.number = 0;
     this.ttlMs = this.part = 0;
-    this.more = this.waiting = false;
+    this.more = this.waiting = this.isCompressed = this.isOwned = false;
     this.bytes = this.message;
     const outerEnd = r.enter();
     while (!r.atEnd) this.readResultField(r, r.tag());
@@ -321,7 +327,8 @@ export class PipelineResponseReader {
   }
 
   /** Replaces the current result's value. */
-  showValue(value: Uint8Array): void {
+  showValue(value: Uint8Array, isOwned = false): void {
+    this.isOwned = isOwned;
     this.bytes = value;
     this.valueStart = 0;
     this.valueEnd = value.length;
@@ -394,6 +401,9 @@ export class PipelineResponseReader {
         return;
       case OperationResultTag.waiting:
         this.waiting = r.bool();
+        return;
+      case OperationResultTag.isCompressed:
+        this.isCompressed = r.bool();
         return;
       default:
         r.skipUnknown(tag, OperationResultTag.fieldMax);

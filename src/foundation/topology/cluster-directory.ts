@@ -9,6 +9,8 @@ export interface ClusterDirectory {
   map(): ShardMap;
   /** Which keys may be evicted. The longest matching prefix decides. It changes only with the map's version. */
   evictedPrefixes(): readonly EvictedPrefix[];
+  /** The prefixes whose values aren't compressed. It changes only with the map's version. */
+  plainPrefixes(): readonly string[];
   /** Returns the shard's known leader, or 0 if unknown. Returns this node only while its replica is serving. */
   leaderOf(shard: GroupId): NodeId;
   /** Whether this node has a replica that can serve the shard's `follower` and `stale` reads. */

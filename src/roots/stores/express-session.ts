@@ -3,9 +3,9 @@
  *
  * A request may still be running when its user logs out. When that request finishes, it touches or saves the session
  * that it read. Neither operation brings the session back, because a session that came from the store is written only
- * if its key still exists.
+ * if its key still exists. Sessions are never compressed, because a compressed size could reveal something about a secret.
  */
-import { isLackOfMemory } from '../../foundation/base/index.js';
+import { isLackOfMemory, stayingPlain } from '../../foundation/base/index.js';
 import { QuorateError, type CacheClient, type Duration } from '../sdk.js';
 import { checkClient, checkPrefix, entriesOf, keysOf } from './prefixed-keys.js';
 
@@ -76,7 +76,7 @@ export function createSessionStore<Store extends BaseStore>(
     try {
       // If another request has written the session since the read, its write simply counts as the later one.
       if (text !== entry.value)
-        return void (await cache.compareAndSet(key, entry.version, text, { ttl: lifetime }));
+        return void (await cache.compareAndSet(key, entry.version, text, stayingPlain({ ttl: lifetime })));
     } catch (error) {
       // A full cluster rejects an overwrite, but never a new TTL.
       if (!QuorateError.is(error) || !isLackOfMemory(error.code)) throw error;
@@ -105,7 +105,7 @@ export function createSessionStore<Store extends BaseStore>(
         const write = storedIds.get(session) === id ? 'setIfPresent' : 'set';
         const lifetime = ttlOf(session);
         if (lifetime === null) return void (await cache.delete(prefix + id));
-        await cache[write](prefix + id, JSON.stringify(session), { ttl: lifetime });
+        await cache[write](prefix + id, JSON.stringify(session), stayingPlain({ ttl: lifetime }));
         storedIds.set(session, id);
       });
     }

@@ -35,7 +35,7 @@ import {
   type WindowLimits,
 } from './replies/window.js';
 import { ConnectionSessions, type ConnectionSessionsDeps } from './sessions/connection-sessions.js';
-import type { CompressionPolicy } from './compression/compress-request.js';
+import { isKeyToCompress, type CompressionPolicy } from './compression/compress-request.js';
 import { RequestCompressor } from './compression/compressor.js';
 
 export interface GatewayDeps extends BlockingDeps, ConnectionSessionsDeps {
@@ -147,6 +147,10 @@ export class Gateway implements CommandGateway {
 
   shards(): readonly ShardRange[] {
     return this.deps.map().shards.map(({ id, firstSlot, lastSlot }) => ({ shard: id, firstSlot, lastSlot }));
+  }
+
+  mayCompressKey(bytes: Uint8Array, start: number, end: number): boolean {
+    return isKeyToCompress(this.deps.compression, bytes, start, end);
   }
 
   mayBlock(database: number, command: Command, args: Arguments): boolean {

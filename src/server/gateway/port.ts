@@ -125,6 +125,9 @@ export interface CommandGateway {
   /** Returns all shards, or an empty list while the shard map is unknown. */
   shards(): readonly ShardRange[];
 
+  /** Whether the key `bytes[start, end)` may have a compressed value. */
+  mayCompressKey(bytes: Uint8Array, start: number, end: number): boolean;
+
   /** Whether a client should submit this command with `Request.mayBlock`. */
   mayBlock(database: number, command: Command, args: Arguments): boolean;
   /** How many of the node's clients are blocked, and how many of those have a timeout. */

@@ -416,7 +416,7 @@ export function expectEnd(reader: ByteReader): void {
 // Calls.
 
 /** The fields of a `Command` that the encoding needs. */
-interface CallTarget {
+export interface CallTarget {
   readonly id: number;
   readonly isWrite: boolean;
 }

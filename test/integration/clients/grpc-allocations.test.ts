@@ -2,6 +2,7 @@
  * Counts the new `ArrayBuffer` bytes and the copied bytes for each byte of a large value, in the SDK and in a node's gRPC
  * listener. Node.js reads an HTTP/2 connection into new buffers, so each received byte costs one new byte.
  */
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import http2 from 'node:http2';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest';
@@ -25,7 +26,9 @@ import '../../support/checked-buffers.js';
 import { GrpcClient } from '../../support/clients/grpc-client.js';
 import { grpcHeaders } from '../../support/clients/raw-http2.js';
 
-const VALUE = new Uint8Array(200_000).fill(7);
+/** LZ4 doesn't shrink this. */
+const TEXT = createHash('shake256', { outputLength: 150_000 }).digest('base64');
+const VALUE = encodeUtf8(TEXT);
 const KEY = encodeUtf8('k');
 const ROUNDS = 40;
 /** What a count may exceed its whole number by. */
@@ -92,8 +95,8 @@ describe('the SDK', () => {
   // `own` is 1 if the caller's value is an `ArrayBuffer`. A load keeps a mutable value's bytes for other callers.
   test.each([
     ['bytes', VALUE, 1, 1],
-    ['text', 'x'.repeat(VALUE.length), 0, 0],
-    ['an object', { page: 'x'.repeat(VALUE.length) }, 0, 1],
+    ['text', TEXT, 0, 0],
+    ['an object', { page: TEXT }, 0, 1],
   ])("decodes %s of a namespace straight from the response's buffer", async (name, value, own, kept) => {
     const pages = cache.namespace<unknown>(`pages-${own}${kept}`, {
       ttl: '1h',
@@ -120,13 +123,12 @@ describe('the SDK', () => {
 
   test.each(['', 'v2'])("encodes a namespace's value once, with the version '%s'", async (version) => {
     const pages = cache.namespace<string>(`loaded-${version}`, { ttl: '1h', ...(version && { version }) });
-    const text = 'x'.repeat(VALUE.length);
     // The text's bytes, and the envelope that a version needs.
     const envelopes = version === '' ? 0 : 1;
     let id = 0;
-    await expectCosts(() => pages.set('k', text), 1 + envelopes, 1 + envelopes);
-    await expectCosts(() => pages.getOrLoad(`k${id++}`, () => text), 1 + envelopes, 1 + envelopes);
-    expect(await pages.get('k0')).toBe(text);
+    await expectCosts(() => pages.set('k', TEXT), 1 + envelopes, 1 + envelopes);
+    await expectCosts(() => pages.getOrLoad(`k${id++}`, () => TEXT), 1 + envelopes, 1 + envelopes);
+    expect(await pages.get('k0')).toBe(TEXT);
   });
 
   test('copies the parts of a long reply only to join them', async () => {
@@ -138,11 +140,16 @@ describe('the SDK', () => {
     expect(copied / count).toBeLessThan(2 + MARGIN);
   });
 
+  test("expands a compressed value into the caller's buffer, or decodes it from a pooled one", async () => {
+    const zeros = new Uint8Array(VALUE.length);
+    await expectCosts(() => cache.set('zeros', zeros, { as: 'bytes' }), 1, 0);
+    await expectCosts(() => cache.get('zeros', { as: 'bytes' }), 1, 0);
+    await expectCosts(() => cache.get('zeros', { as: 'string' }), 0, 0);
+  });
+
   test("doesn't copy a message of many values as it grows", async () => {
-    const entries = Array.from(
-      { length: 10 },
-      (_, i) => [`k${i}`, VALUE.subarray(0, VALUE.length / 10)] as const,
-    );
+    const value = Uint8Array.fromBase64(TEXT).subarray(0, VALUE.length / 10);
+    const entries = Array.from({ length: 10 }, (_, i) => [`k${i}`, value] as const);
     await expectCosts(() => cache.setMany(entries, { as: 'bytes' }), 1, 1);
   });
 });

@@ -12,7 +12,7 @@ const SDK_FILES = [
   /^src\/adapters\/(dns\/.*|platform\/(operating-system|resolver-files))\.ts$/,
   /^src\/adapters\/tls\/(certificate.*|client-tls)\.ts$/,
 ];
-const SDK_PACKAGES = ['@grpc/grpc-js', '@msgpack/msgpack', '@opentelemetry/api', 'devalue'];
+const SDK_PACKAGES = ['@grpc/grpc-js', '@msgpack/msgpack', '@opentelemetry/api', 'devalue', 'lz4js'];
 
 function strangersOf(graph: Set<string>): string[] {
   return [...graph].filter(

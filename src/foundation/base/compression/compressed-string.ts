@@ -37,8 +37,13 @@ const block = new Uint8Array(blockBytesMax(BLOCK_BYTES));
 export function mayCompress(plain: Uint8Array, bytesMin = COMPRESSED_BYTES_MIN): boolean {
   const { length } = plain;
   if (length < bytesMin || length > COMPRESSED_BYTES_MAX) return false;
-  if (isLeaseValue(plain, 0, length) || isResultValue(plain, 0, length)) return false;
+  if (mustStayPlain(plain)) return false;
   return bytesMin === COMPRESS_ALL || isWorthCompressing(plain);
+}
+
+/** `plain` is a string or its first block. */
+export function mustStayPlain(plain: Uint8Array): boolean {
+  return isLeaseValue(plain, 0, plain.length) || isResultValue(plain, 0, plain.length);
 }
 
 /**
@@ -115,6 +120,14 @@ export function isValidBlockAt(bytes: Uint8Array, start: number, index: number):
   const stored = blockAt(bytes, start, index);
   const plainLength = blockLengthAt(bytes, start, index);
   return stored.length === plainLength || plainLengthOfBlock(stored, plainLength) === plainLength;
+}
+
+/** Whether `bytes[start, end)` has the right shape, and only valid blocks. */
+export function isValidCompressed(bytes: Uint8Array, start: number, end: number): boolean {
+  if (!hasCompressedShape(bytes, start, end)) return false;
+  const blockCount = blockCountOf(plainLengthAt(bytes, start));
+  for (let i = 0; i < blockCount; i++) if (!isValidBlockAt(bytes, start, i)) return false;
+  return true;
 }
 
 /** Fills `plain`, which has the block's plain length. */

@@ -227,11 +227,11 @@ export type ExpiryWhen = (typeof ExpiryWhen)[keyof typeof ExpiryWhen];
 export const CacheSetCondition = { none: 0, ifAbsent: 1, ifPresent: 2 } as const;
 export type CacheSetCondition = (typeof CacheSetCondition)[keyof typeof CacheSetCondition];
 
-export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, compareAndSet: 50, compareAndDelete: 58, increment: 66, touch: 74, persist: 82, transaction: 106, scan: 114, clear: 122, call: 130, sequence: 88, lowestPending: 96, shard: 136, resolve: 144, independent: 152, fieldMax: 19 } as const;
+export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, compareAndSet: 50, compareAndDelete: 58, increment: 66, touch: 74, persist: 82, transaction: 106, scan: 114, clear: 122, call: 130, sequence: 88, lowestPending: 96, shard: 136, resolve: 144, independent: 152, compressedSet: 162, compressedCompareAndSet: 170, fieldMax: 21 } as const;
 export const OperationKind = { none: 0, get: 3, set: 4, delete: 5, compareAndSet: 6, compareAndDelete: 7, increment: 8, touch: 9, persist: 10, transaction: 13, scan: 14, clear: 15, call: 16 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
-export const GetOperationTag = { withMeta: 8, ttlOnly: 16, envelopeOnly: 24, uncounted: 32, fieldMax: 4 } as const;
+export const GetOperationTag = { withMeta: 8, ttlOnly: 16, envelopeOnly: 24, uncounted: 32, acceptsCompressed: 40, fieldMax: 5 } as const;
 
 export interface KeyInfo {
   /** The data type, as returned by the Redis TYPE command. */
@@ -258,11 +258,11 @@ export const KEY_INFO: pb.MessageType<KeyInfo> = /* @__PURE__ */ pb.messageType(
   },
 });
 
-export const SetOperationTag = { value: 10, expiry: 18, condition: 24, keepTtl: 32, fieldMax: 4 } as const;
+export const SetOperationTag = { value: 10, expiry: 18, condition: 24, keepTtl: 32, staysPlain: 40, fieldMax: 5 } as const;
 
 export const DeleteOperationTag = { fieldMax: 0 } as const;
 
-export const CompareAndSetOperationTag = { expectedVersion: 8, value: 18, expiry: 26, keepTtl: 32, fieldMax: 4 } as const;
+export const CompareAndSetOperationTag = { expectedVersion: 8, value: 18, expiry: 26, keepTtl: 32, staysPlain: 40, fieldMax: 5 } as const;
 
 export const CompareAndDeleteOperationTag = { expectedVersion: 8, fieldMax: 1 } as const;
 
@@ -582,7 +582,7 @@ export const ReplyMapTag = { entries: 10, fieldMax: 1 } as const;
 
 export const ReplyEntryTag = { key: 10, value: 18, fieldMax: 2 } as const;
 
-export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, value: 42, version: 48, number: 56, ttlMs: 64, transaction: 74, page: 82, reply: 90, part: 96, more: 104, waiting: 112, fieldMax: 14 } as const;
+export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, value: 42, version: 48, number: 56, ttlMs: 64, transaction: 74, page: 82, reply: 90, part: 96, more: 104, waiting: 112, isCompressed: 120, fieldMax: 15 } as const;
 
 export const PipelineRequestTag = { header: 10, operations: 18, fieldMax: 2 } as const;
 
@@ -1245,9 +1245,13 @@ export interface MapMessage {
   readonly placements: readonly MapPlacement[];
   /** Which keys may be evicted, sorted by prefix. The longest matching prefix decides. Empty before cluster version 8. */
   readonly evictedPrefixes?: readonly MapEvictedPrefix[] | undefined;
+  /** Whether clients may send compressed values. Set from cluster version 8. */
+  readonly acceptsCompressed?: boolean | undefined;
+  /** With `accepts_compressed`, the prefixes that a rule keeps plain. Their values should be sent plain too. */
+  readonly plainPrefixes?: readonly string[] | undefined;
 }
 export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messageType({
-  create: (): MapMessage => ({ clusterId: '', version: 0, nodes: [], shards: [], placements: [], evictedPrefixes: undefined }),
+  create: (): MapMessage => ({ clusterId: '', version: 0, nodes: [], shards: [], placements: [], evictedPrefixes: undefined, acceptsCompressed: undefined, plainPrefixes: undefined }),
   readField(m: pb.Draft<MapMessage>, r: pb.WireReader, tag: number) {
     switch (tag >>> 3) {
       case 1: m.clusterId = r.expect(tag, 2).text(); return;
@@ -1256,6 +1260,8 @@ export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messag
       case 4: m.shards = pb.append(m.shards, pb.readMessage(r, tag, MAP_SHARD_MESSAGE)); return;
       case 5: m.placements = pb.append(m.placements, pb.readMessage(r, tag, MAP_PLACEMENT)); return;
       case 6: m.evictedPrefixes = pb.append(m.evictedPrefixes, pb.readMessage(r, tag, MAP_EVICTED_PREFIX)); return;
+      case 7: m.acceptsCompressed = r.expect(tag, 0).bool(); return;
+      case 8: m.plainPrefixes = pb.append(m.plainPrefixes, r.expect(tag, 2).text()); return;
       default: r.skip(tag);
     }
   },
@@ -1266,6 +1272,8 @@ export const MAP_MESSAGE: pb.MessageType<MapMessage> = /* @__PURE__ */ pb.messag
     pb.writeMessages(w, 4, MAP_SHARD_MESSAGE, m.shards);
     pb.writeMessages(w, 5, MAP_PLACEMENT, m.placements);
     pb.writeMessages(w, 6, MAP_EVICTED_PREFIX, m.evictedPrefixes);
+    pb.writeBool(w, 7, m.acceptsCompressed);
+    pb.writeStringList(w, 8, m.plainPrefixes);
   },
 });
 

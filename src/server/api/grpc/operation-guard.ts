@@ -16,7 +16,7 @@ import { commandNamed, Verdict, type Command, type KeySpec } from '../../../shar
 import { DATABASE_COUNT, EncodedArguments, type Arguments } from '../../../shard/protocol/index.js';
 import { lacksValue, noPermissionText, noteDeletion, sampledKeysOf } from '../command-checks.js';
 import type { CallerOutput, TraceLog } from '../../../foundation/ports/index.js';
-import { invalid, type KeyOperation, type Rejection } from './operation.js';
+import { invalid, valueLengthOf, type KeyOperation, type Rejection } from './operation.js';
 
 const KEY_BYTES_SHOWN_MAX = 256;
 const KEY_BYTES_LOGGED_MAX = 128;
@@ -109,7 +109,7 @@ export class OperationGuard {
       this.ended !== null || !this.login.principal.isChecked
         ? this.ended
         : (this.check(request, op, bytes) ??
-          this.charge(keyEnd - keyStart + op.valueEnd - op.valueStart, nowMs));
+          this.charge(keyEnd - keyStart + valueLengthOf(op, bytes), nowMs));
     const { command } = PERMISSIONS[kind as KeyKind];
     if (rejection === null && command.isDeleting)
       this.access.deletions.addKey(this.login, command.name, bytes, keyStart, keyEnd, nowMs);

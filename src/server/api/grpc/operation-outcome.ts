@@ -5,6 +5,7 @@ import {
   ByteReader,
   EMPTY_BYTES,
   ERROR_REASONS,
+  readU32,
   retryAfterMs,
   reasonFromNumber,
   type ErrorReason,
@@ -217,6 +218,8 @@ export class OperationOutcome {
   bytes: Uint8Array | null = null;
   valueStart = 0;
   valueEnd = 0;
+  /** For a value that is passed on compressed, its plain length. Otherwise 0. */
+  plainLength = 0;
   version = 0;
   /** The result of an increment. It is a bigint if it isn't a safe integer. */
   number: number | bigint = 0;
@@ -224,6 +227,11 @@ export class OperationOutcome {
 
   private readonly reader = new ByteReader(EMPTY_BYTES);
   private ownedBody: Uint8Array | null = null;
+
+  /** Quotas count these bytes too, so that they don't depend on compression. */
+  get savedBytes(): number {
+    return this.plainLength === 0 ? 0 : this.plainLength - (this.valueEnd - this.valueStart);
+  }
 
   /** Decodes the result `bytes[start, end)` of an operation of this kind. `flags` come from `resultFlags`. */
   read(kind: OperationKind, flags: number, bytes: Uint8Array, start: number, end: number): void {
@@ -284,7 +292,7 @@ export class OperationOutcome {
     this.suggestedLeader = 0;
     this.found = false;
     this.applied = false;
-    this.valueStart = this.valueEnd = 0;
+    this.valueStart = this.valueEnd = this.plainLength = 0;
     this.version = 0;
     this.number = 0;
     this.ttlMs = 0;
@@ -300,13 +308,15 @@ export class OperationOutcome {
         }
         if (tag === Tag.nil) return;
         if ((flags & ResultFlag.withMeta) !== 0) {
-          expectPair(tag, reader, 3);
+          const isCompressed = tag === Tag.array && readU32(reader.buffer, reader.position) === 4;
+          expectPair(tag, reader, isCompressed ? 4 : 3);
           this.readValue(reader.u8(), reader);
           if ((flags & ResultFlag.envelopeOnly) !== 0)
             this.valueEnd =
               this.valueStart + envelopeLengthOf(reader.buffer.subarray(this.valueStart, this.valueEnd));
           this.version = this.readNumber(reader);
           this.readTtl(expectSafeInt(reader.u8(), reader, TTL_OF_ABSENT));
+          if (isCompressed) this.plainLength = this.readNumber(reader);
         } else this.readValue(tag, reader);
         this.found = true;
         return;
@@ -429,7 +439,18 @@ export class OutcomeEncoder {
   writeOutcome(w: PipelineResponseWriter, id: number, outcome: OperationOutcome, shard: number): void {
     const { found, applied, bytes, valueStart, valueEnd, version, number, ttlMs, failure } = outcome;
     if (failure === null) {
-      return w.result(id, found, applied, bytes, valueStart, valueEnd, version, number, ttlMs);
+      return w.result(
+        id,
+        found,
+        applied,
+        bytes,
+        valueStart,
+        valueEnd,
+        version,
+        number,
+        ttlMs,
+        outcome.plainLength > 0,
+      );
     }
     const leader = this.leaderOf(shard, outcome.suggestedLeader);
     w.error(

@@ -12,7 +12,7 @@
  * - All calls share `deps.scratch` and `deps.outcome`. So a caller submits a command before it prepares the next one, and
  *   encodes an outcome before it reads the next one.
  */
-import { assert, type ErrorReason, type MonoMs } from '../../../foundation/base/index.js';
+import { assert, CLUSTER_VERSION_8, type ErrorReason, type MonoMs } from '../../../foundation/base/index.js';
 import {
   isReadKind,
   isShardKind,
@@ -43,6 +43,7 @@ import {
   invalid,
   readFlagsOf,
   rejectionOfHeader,
+  type Compression,
   type Rejection,
 } from './operation.js';
 import { NOT_AUDITED, type RunningOperation } from './running-operation.js';
@@ -77,6 +78,7 @@ export class OperationRunner {
   private headerRejection: Rejection | null = null;
   /** A batch has only single-key operations, and one reply. The trace log, slow log and limit hits name it as a whole. */
   private readonly isBatch: boolean;
+  private readonly compression: Compression | null;
 
   constructor(
     private readonly deps: CallDeps,
@@ -85,6 +87,7 @@ export class OperationRunner {
     private readonly stream: StreamChecks | null = null,
   ) {
     this.isBatch = method === 'BatchGet' || method === 'BatchWrite';
+    this.compression = method === 'Pipeline' ? compressionOf(deps) : null;
   }
 
   /**
@@ -179,7 +182,15 @@ export class OperationRunner {
     if (ofShard === null) {
       const value = isUnary ? request.value : request.bytes;
       const form = asksForSession ? 'inSession' : 'plain';
-      return encodeOperation(scratch, request, request.bytes, value, limits.valueBytesMax, form);
+      return encodeOperation(
+        scratch,
+        request,
+        request.bytes,
+        value,
+        limits.valueBytesMax,
+        form,
+        this.compression,
+      );
     }
     const flags = asksForSession ? HeaderFlag.session : 0;
     if (!isUnary) return ofShard.encode(scratch, request, flags, startedMs);
@@ -252,10 +263,11 @@ export class OperationRunner {
   /** Returns the gateway's request for the command in `deps.scratch`. `flags` are added to the header's. */
   requestOf(operation: RunningOperation, token: number, span: Span | null, flags = 0): Request {
     const { scratch, sessionFields } = this.deps;
-    const { slot, shard, call } = operation;
+    const { slot, shard, call, ofShard } = operation;
     const allFlags = this.readFlags + flags;
     const request = this.deps.request.resetFrom(scratch, token, this.deadline).until(this.deadlineMax);
     request.with(call === null ? allFlags : call.flagsOf(allFlags), span);
+    request.staysPlain = ofShard instanceof ShardOperation ? ofShard.staysPlain : operation.staysPlain;
     if (slot === ACROSS_SHARDS && operation.isInSession) request.withHome({ ...sessionFields, shard });
     return slot === null ? request.toShard(shard) : request.toSlot(slot);
   }
@@ -305,7 +317,7 @@ export class OperationRunner {
     const { outcome, limits } = this.deps;
     const { call, valueKind } = operation;
     const errorReply = call?.error ?? null;
-    this.guard.chargeReply(resultBytes);
+    this.guard.chargeReply(resultBytes + outcome.savedBytes);
     this.record(operation, outcome.failure ?? errorReply);
     const valueBytes = outcome.valueEnd - outcome.valueStart;
     if (valueBytes > 0 && valueKind !== null) {
@@ -345,4 +357,11 @@ export class OperationRunner {
     if (!this.isBatch && slowLog.isSlow(durationMs))
       slowLog.onSlowOperation(operation.name, call?.key ?? operation.key, durationMs, this.guard.login);
   }
+}
+
+function compressionOf(deps: CallDeps): Compression {
+  return {
+    readsStored: () => deps.clusterVersion() >= CLUSTER_VERSION_8,
+    mayCompressKey: (bytes, start, end) => deps.gateway.mayCompressKey(bytes, start, end),
+  };
 }

@@ -4,12 +4,18 @@
  */
 import type { ByteWriter, ErrorReason } from '../../../foundation/base/index.js';
 import {
+  hasCompressedShape,
+  isValidCompressed,
+  plainLengthAt,
+} from '../../../foundation/base/compression/index.js';
+import {
   CacheExpiryKind,
   CacheSetCondition,
   Consistency,
   ENVELOPE_BYTES_MAX,
   OperationKind,
   Order,
+  SENT_COMPRESSED_BYTES_MAX,
   type PipelineRequestReader,
   type RequestHeader,
 } from '../../../foundation/cache-codec/index.js';
@@ -22,10 +28,12 @@ import {
   putValue,
   putWord,
   SEQUENCE_MAX,
+  type CallTarget,
 } from '../../../shard/protocol/index.js';
-import { commandNamed, EXPIRY_MS_MAX, type Command } from '../../../shard/kv/index.js';
+import { commandNamed, EXPIRY_MS_MAX } from '../../../shard/kv/index.js';
 import type { SessionGrants } from '../../gateway/port.js';
 import { type ClusterDirectory } from '../../../foundation/topology/index.js';
+import { mayStayCompressed, putExpandedValue, withCompressedValues } from './compressed-values.js';
 
 /** One operation. Its key and value are positions in the caller's bytes. `PipelineRequestReader` implements this. */
 export interface OperationFields {
@@ -37,6 +45,9 @@ export interface OperationFields {
   readonly withMeta: boolean;
   readonly ttlOnly: boolean;
   readonly envelopeOnly: boolean;
+  readonly acceptsCompressed: boolean;
+  readonly isCompressed: boolean;
+  readonly staysPlain: boolean;
   readonly condition: number;
   readonly keepTtl: boolean;
   readonly expiryKind: CacheExpiryKind;
@@ -46,7 +57,20 @@ export interface OperationFields {
 }
 
 /** The part of an operation that permission and quota checks need. */
-export type KeyOperation = Pick<OperationFields, 'kind' | 'keyStart' | 'keyEnd' | 'valueStart' | 'valueEnd'>;
+export type KeyOperation = Pick<OperationFields, 'kind' | 'keyStart' | 'keyEnd' | 'valueStart' | 'valueEnd'> &
+  Partial<Pick<OperationFields, 'isCompressed'>>;
+
+/** The plain length of the operation's value in `bytes`. A compressed value must have passed `encodeOperation`. */
+export function valueLengthOf(op: KeyOperation, bytes: Uint8Array): number {
+  return op.isCompressed === true ? plainLengthAt(bytes, op.valueStart) : op.valueEnd - op.valueStart;
+}
+
+/** What a node knows about compression. Only a Pipeline's own operations may use it. */
+export interface Compression {
+  /** Whether all nodes can return a value as it is stored. */
+  readsStored(): boolean;
+  mayCompressKey(bytes: Uint8Array, start: number, end: number): boolean;
+}
 
 /** A `get` of the key. */
 export function readOf(key: Uint8Array): KeyOperation {
@@ -99,6 +123,12 @@ const VALUE_TOO_LARGE: Rejection = {
   reason: 'TOO_LARGE',
   message: 'the value is larger than limits.valueBytesMax allows',
 };
+const COMPRESSED_ELSEWHERE = invalid(
+  'a compressed value is supported only in Pipeline, and not in a transaction',
+);
+const BAD_COMPRESSED = invalid(
+  `the compressed value is malformed, or holds more than ${SENT_COMPRESSED_BYTES_MAX} bytes`,
+);
 const BAD_EXPIRY = invalid(`the expiry must be from 1 to ${EXPIRY_MS_MAX} ms`);
 const TWO_EXPIRIES = invalid('keep_ttl cannot be combined with an expiry');
 const NO_EXPIRY = invalid('touch needs an expiry; use persist to remove the TTL');
@@ -197,6 +227,7 @@ export function encodeOperation(
    * part of a transaction, and its result has no version.
    */
   form: 'plain' | 'inSession' | 'nested',
+  compression: Compression | null = null,
 ): Rejection | null {
   const { keyStart, keyEnd } = op;
   const flags = form === 'inSession' ? HeaderFlag.session : 0;
@@ -209,17 +240,34 @@ export function encodeOperation(
         // The SDK's `has` and `ttl` only inspect the key, like EXISTS and TTL.
         beginKeyCall(w, GET_WITH_META, HeaderFlag.noTouch, op, keySource);
         putNumber(w, ENVELOPE_BYTES_MAX);
-      } else beginKeyCall(w, op.withMeta ? GET_WITH_META : GET, 0, op, keySource);
+      } else {
+        beginKeyCall(w, op.withMeta ? GET_WITH_META : GET, 0, op, keySource);
+        if (op.withMeta && op.acceptsCompressed && compression?.readsStored() === true) putWord(w, 'stored');
+      }
       return null;
     case OperationKind.set:
     case OperationKind.compareAndSet: {
       const isSet = op.kind === OperationKind.set;
-      const rejection = rejectWrite(op, valueBytesMax);
+      if (op.isCompressed && compression === null) return COMPRESSED_ELSEWHERE;
+      const rejection = rejectWrite(op, valueSource, valueBytesMax);
       if (rejection !== null) return rejection;
       const condition = isSet ? CONDITIONS[op.condition] : '';
       if (condition === undefined) return BAD_CONDITION;
-      beginKeyCall(w, isSet ? SET : COMPARE_AND_SET, isSet ? versioned : flags, op, keySource);
-      putValue(w, valueSource, op.valueStart, op.valueEnd);
+      const staysCompressed =
+        op.isCompressed &&
+        !op.staysPlain &&
+        compression?.mayCompressKey(keySource, keyStart, keyEnd) === true &&
+        mayStayCompressed(valueSource, op.valueStart, op.valueEnd);
+      const command = isSet ? SET : COMPARE_AND_SET;
+      beginKeyCall(
+        w,
+        staysCompressed ? withCompressedValues(command) : command,
+        isSet ? versioned : flags,
+        op,
+        keySource,
+      );
+      if (op.isCompressed && !staysCompressed) putExpandedValue(w, valueSource, op.valueStart);
+      else putValue(w, valueSource, op.valueStart, op.valueEnd);
       if (!isSet) putNumber(w, op.expectedVersion);
       if (condition !== '') putWord(w, condition);
       if (op.keepTtl) putWord(w, 'keepttl');
@@ -261,7 +309,7 @@ export function encodeOperation(
 /** Starts a call whose first argument is the operation's key. */
 export function beginKeyCall(
   w: ByteWriter,
-  command: Command,
+  command: CallTarget,
   headerFlags: number,
   { keyStart, keyEnd }: KeyOperation,
   keySource: Uint8Array,
@@ -274,8 +322,18 @@ function isExpiry(op: OperationFields): boolean {
   return op.expiryKind === CacheExpiryKind.none || (op.expiryMs >= 1 && op.expiryMs <= EXPIRY_MS_MAX);
 }
 
-function rejectWrite(op: OperationFields, valueBytesMax: number): Rejection | null {
-  if (op.valueEnd - op.valueStart > valueBytesMax) return VALUE_TOO_LARGE;
+function isAcceptedCompressed(bytes: Uint8Array, start: number, end: number): boolean {
+  return (
+    hasCompressedShape(bytes, start, end) &&
+    plainLengthAt(bytes, start) <= SENT_COMPRESSED_BYTES_MAX &&
+    isValidCompressed(bytes, start, end)
+  );
+}
+
+function rejectWrite(op: OperationFields, valueSource: Uint8Array, valueBytesMax: number): Rejection | null {
+  if (op.isCompressed && !isAcceptedCompressed(valueSource, op.valueStart, op.valueEnd))
+    return BAD_COMPRESSED;
+  if (valueLengthOf(op, valueSource) > valueBytesMax) return VALUE_TOO_LARGE;
   if (!isExpiry(op)) return BAD_EXPIRY;
   if (op.keepTtl && op.expiryKind !== CacheExpiryKind.none) return TWO_EXPIRIES;
   return null;

@@ -318,8 +318,8 @@ export class Pipeline
    * Whether the current operation is very cheap, meaning that it is small, has a single key and needs no ACL checks.
    */
   private get isQuick(): boolean {
-    const { kind, keyStart, keyEnd, valueStart, valueEnd } = this.reader;
-    const isSmall = keyEnd - keyStart + valueEnd - valueStart <= QUICK_BYTES_MAX;
+    const { kind, keyStart, keyEnd, valueStart, valueEnd, isCompressed } = this.reader;
+    const isSmall = keyEnd - keyStart + valueEnd - valueStart <= QUICK_BYTES_MAX && !isCompressed;
     return this.isInMessage && isSmall && !isShardKind(kind) && !this.guard.login.principal.isChecked;
   }
 

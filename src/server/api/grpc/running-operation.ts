@@ -22,6 +22,8 @@ export class RunningOperation {
   key: Uint8Array | null = null;
   /** It is a get that is left out of the hit rate. */
   isUncounted = false;
+  /** It is a write whose value must not be compressed. */
+  staysPlain = false;
 
   // Set by `OperationRunner.prepare`.
 
@@ -54,6 +56,7 @@ export class RunningOperation {
   begin(fields: OperationFields, nowMs: MonoMs): this {
     this.kind = fields.kind;
     this.flags = resultFlags(fields);
+    this.staysPlain = fields.staysPlain;
     this.startedMs = nowMs;
     return this;
   }

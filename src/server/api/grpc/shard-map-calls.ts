@@ -21,11 +21,13 @@ import type { OutcomeEncoder } from './operation-outcome.js';
 /** Encodes the map for clients. It omits removed nodes, and lists the shards in slot order with their known leaders. */
 function encodeDirectory(directory: ClusterDirectory, placements: KeyPlacements): Uint8Array {
   const map = directory.map();
+  const plainPrefixes = directory.plainPrefixes();
   return encodeMapMessage({
     clusterId: directory.clusterId(),
     version: map.version,
     placements: placements.list,
     evictedPrefixes: directory.evictedPrefixes(),
+    ...(!plainPrefixes.includes('') && { acceptsCompressed: true, plainPrefixes }),
     nodes: map.nodes
       .filter((node) => node.state !== 'removed')
       .map(({ id, addresses: { grpc, resp, respMoved } }) => ({

@@ -153,6 +153,8 @@ export class ShardOperation {
   acceptsParts = false;
   /** True for a transaction without `is_read`. */
   isWrite = false;
+  /** True for a transaction with a value that must not be compressed. */
+  staysPlain = false;
   private database = 0;
   private hasHome = false;
   /** The transaction's routing key, followed by all keys that it uses. */
@@ -378,6 +380,7 @@ export class ShardOperation {
       let { kind } = step;
       let flags = resultFlags(step);
       this.keys.push(copyBytes(body, keyStart, keyEnd));
+      this.staysPlain ||= step.staysPlain;
       this.hasVersions ||= !isRead && (step.withMeta || step.envelopeOnly || comparesVersion(kind));
       const pieceKind =
         kind === OperationKind.set ? (pieceKinds[this.steps.length] ?? PieceKind.none) : PieceKind.none;

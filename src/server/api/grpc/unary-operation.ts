@@ -36,6 +36,9 @@ export class UnaryOperation implements OperationFields {
   // Only the operations in a `PipelineRequest` can set these.
   readonly ttlOnly = false;
   readonly envelopeOnly = false;
+  readonly acceptsCompressed = false;
+  readonly isCompressed = false;
+  readonly staysPlain = false;
   readonly shard = 0;
   readonly isResolve = false;
 

@@ -54,6 +54,15 @@ export function findCallsToCompress(request: Uint8Array, policy: CompressionPoli
   return calls;
 }
 
+export function isKeyToCompress(
+  policy: CompressionPolicy,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): boolean {
+  return !isMarkerKey(bytes, start, end) && policy.allows(bytes, start, end);
+}
+
 function valuesOf(
   command: Command,
   valueOffset: number,
@@ -67,8 +76,7 @@ function valuesOf(
     const isWanted =
       end - start >= policy.bytesMin &&
       end - start <= COMPRESSED_BYTES_MAX &&
-      !isMarkerKey(args.bytes, args.start(at), args.end(at)) &&
-      policy.allows(args.bytes, args.start(at), args.end(at));
+      isKeyToCompress(policy, args.bytes, args.start(at), args.end(at));
     values.push({ start, end, isWanted });
   }
   return values;

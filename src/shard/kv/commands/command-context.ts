@@ -63,6 +63,7 @@ import {
   type Forest,
   type StoredItem,
   type ValueType,
+  type StoredString,
 } from '../../store/index.js';
 import { EventKind, EventName, keepsEntries } from '../feed/feed-events.js';
 import type { ResultStreamer } from '../result-streamer.js';
@@ -451,8 +452,22 @@ export class CommandContext implements CollectionHost {
    * @throws BudgetExceededError
    */
   putFoundRange(from = 0, to = this.foundLength): RemainingWork {
+    return this.putRange(this.state.found, from, to);
+  }
+
+  /** Appends the string that was found as it is stored, even if that is compressed. */
+  putFoundStored(): RemainingWork {
+    const { version, valueBytes, valueStart, valueEnd } = this.state.found;
+    return this.putRange(
+      { type: STRING_TYPE, version, valueBytes, valueStart, valueEnd },
+      0,
+      valueEnd - valueStart,
+    );
+  }
+
+  private putRange(found: StoredString, from: number, to: number): RemainingWork {
     const { out } = this;
-    const { found, work } = this.state;
+    const { work } = this.state;
     work.ensure(stepsForBytes(to - from));
     // A write's result may be stored, and a script has its own writer, so neither would give the buffer back.
     if (this.local !== null && this.request.script === null) reserveResult(out, to - from);

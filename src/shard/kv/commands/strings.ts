@@ -8,6 +8,7 @@ import {
   INT64_TEXT_BYTES_MAX,
   int64At,
   integerAt,
+  isWord,
   KvError,
   lengthOf,
   printInteger,
@@ -28,7 +29,7 @@ import {
   wrongArityText,
   type Arguments,
 } from '../../protocol/index.js';
-import { isStringType } from '../../store/index.js';
+import { COMPRESSED_STRING_TYPE, isStringType } from '../../store/index.js';
 import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   EXPIRY_MS_MAX,
@@ -469,14 +470,24 @@ function runIncrbyfloat(c: CommandContext): void {
 // changed. Version 0 means that the key is absent.
 
 function runGetWithMeta(c: CommandContext): RemainingWork {
-  const bytesMax = c.args.count > 2 ? Math.max(0, integerAt(c.args, 2)) : undefined;
+  const wantsStored = c.args.count > 2 && isWord(c.args, 2, 'stored');
+  const bytesMax = c.args.count > 2 && !wantsStored ? Math.max(0, integerAt(c.args, 2)) : undefined;
   if (!c.findString(1)) return putNil(c.out);
+  if (wantsStored && c.state.found.type === COMPRESSED_STRING_TYPE) return putStoredWithMeta(c);
   putArray(c.out, 3);
   const { version } = c.state.found;
   const rest = c.putFoundRange(0, bytesMax === undefined ? c.foundLength : Math.min(c.foundLength, bytesMax));
   if (rest !== undefined) return putIntsAfter(c, rest, [version, ttlMsOfFound(c)]);
   putInt(c.out, version);
   putInt(c.out, ttlMsOfFound(c));
+}
+
+function putStoredWithMeta(c: CommandContext): RemainingWork {
+  putArray(c.out, 4);
+  const ints = [c.state.found.version, ttlMsOfFound(c), c.foundLength];
+  const rest = c.putFoundStored();
+  if (rest !== undefined) return putIntsAfter(c, rest, ints);
+  for (const int of ints) putInt(c.out, int);
 }
 
 function* putIntsAfter(c: CommandContext, rest: Pausable<void>, ints: readonly number[]): Pausable<void> {
@@ -829,7 +840,7 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     isInternal: true,
     arity: -2,
     summary:
-      'KEY [BYTES]: nil, or [the value or its first BYTES bytes, version, time to live in milliseconds or -1]',
+      'KEY [BYTES | STORED]: nil, or [the value or its first BYTES bytes, version, time to live in milliseconds or -1]. With STORED, a compressed value is returned as it is, and its plain length is a fourth element',
     run: runGetWithMeta,
   },
   {

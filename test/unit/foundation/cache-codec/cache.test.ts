@@ -262,7 +262,7 @@ describe('named constants', () => {
     const { none: _, ...kinds } = OperationKind;
     const fields = Object.fromEntries(
       (described('Operation').field ?? [])
-        .filter(({ number }) => number >= 3 && ![11, 12, 17, 18, 19].includes(number))
+        .filter(({ number }) => number >= 3 && ![11, 12, 17, 18, 19, 20, 21].includes(number))
         .map((each) => [words(each.name).toUpperCase(), each.number]),
     );
     expect(named(kinds, '')).toEqual(fields);

@@ -35,6 +35,10 @@ export class FakeDirectory implements ClusterDirectory {
   /** Shards with a replica on this node that may answer reads. */
   readonly replicasHere = new Set<number>();
 
+  plainPrefixes(): string[] {
+    return [''];
+  }
+
   evictedPrefixes(): [] {
     return [];
   }
