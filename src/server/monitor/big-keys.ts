@@ -15,7 +15,7 @@ import {
 import type { ShardReplica } from '../../replication/shard-replica/index.js';
 import type { Host } from '../../replication/host/index.js';
 import { databaseOfCursor, KEY_BYTES_SHOWN_MAX } from '../../shard/kv/index.js';
-import { Item, typeNameOf } from '../../shard/store/index.js';
+import { Item, plainLengthOf, typeNameOf } from '../../shard/store/index.js';
 import type { BigKey, Clock, Timers, TopKeysResponse } from '../../foundation/ports/index.js';
 
 export const TOP_KEYS_MAX = 100;
@@ -108,7 +108,7 @@ export class BigKeys {
     const aheadOfWallMs = aheadOfWallMsOf(kv?.wallOffset ?? NO_WALL_OFFSET);
     const visit = (): void => {
       search.keys++;
-      const valueBytes = item.valueEnd - item.valueStart;
+      const valueBytes = plainLengthOf(item);
       if (valueBytes <= (found[TOP_KEYS_MAX - 1]?.valueBytes ?? 0)) return;
       const key = copyBytes(item.keyBytes, item.keyStart, item.keyEnd);
       const row = {
@@ -135,7 +135,7 @@ export class BigKeys {
     ]) {
       const replica = host.shard(shard);
       if (replica?.serves !== true) continue;
-      const valueBytes = replica.kv.valueLengthOf(database, key, 0, key.length);
+      const valueBytes = replica.kv.plainLengthOf(database, key, 0, key.length);
       const shown = key.subarray(0, KEY_BYTES_SHOWN_MAX);
       const row = {
         key: shown,

@@ -112,6 +112,8 @@ export interface Kv extends StateMachine, ValueLengths {
   /** The position of the running request within its entry, or -1 if no request is being applied. */
   readonly runningPosition: number;
   figures(): KvStats;
+  /** Like `valueLengthOf`, but a compressed string in memory counts with the length that clients see. */
+  plainLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number;
   /** Statistics for each database that has items. */
   databaseStats(): readonly DatabaseStats[];
   /** Items in memory, of all databases, including expired ones that are not reaped yet. */

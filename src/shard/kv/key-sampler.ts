@@ -24,7 +24,7 @@ import {
   type TagVote,
   type WallMs,
 } from '../../foundation/base/index.js';
-import { chargeOfItem, type Item, type StoredItem } from '../store/index.js';
+import { chargeOfItem, plainLengthOf, type Item, type StoredItem } from '../store/index.js';
 import { EvictionHistory } from './eviction-history.js';
 import { EventKind } from './feed/feed-events.js';
 
@@ -228,7 +228,7 @@ export class KeySampler {
       database,
       slot: placements.slotOf(database, keyBytes, keyStart, keyEnd),
       kind: lookup.request.isWrite ? 'write' : isThere ? 'hit' : 'miss',
-      valueBytes: isThere ? found.valueEnd - found.valueStart : 0,
+      valueBytes: !isThere ? 0 : found.isCold ? found.valueEnd - found.valueStart : plainLengthOf(found),
       weight,
     };
     this.hotKeys.add(use);
@@ -329,7 +329,7 @@ export interface SampledUse {
   readonly database: number;
   readonly slot: Slot;
   readonly kind: 'hit' | 'miss' | 'write';
-  /** The length of the value that the command found. */
+  /** The length of the value that the command found. For a cold value, this is the stored length. */
   readonly valueBytes: number;
   /** The number of accesses that this sample represents. */
   readonly weight: number;

@@ -808,6 +808,14 @@ class ShardKv implements Kv, LocalState {
     return this.state.valueLengthOf(database, bytes, start, end);
   }
 
+  plainLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
+    const { state } = this;
+    return (
+      state.decompressedLengthOf(database, bytes, start, end) ||
+      state.valueLengthOf(database, bytes, start, end)
+    );
+  }
+
   decompressedLengthOf(database: number, bytes: Uint8Array, start: number, end: number): number {
     const { state } = this;
     const stored = state.decompressedLengthOf(database, bytes, start, end);

@@ -63,6 +63,13 @@ test('each use of a key counts once, regardless of the node and the command', as
   expect(await topKeys(world)).toMatchObject({ sampling: false, hot: [] });
 });
 
+test('a hot key that is stored compressed is shown with its length', async () => {
+  const world = await DoctorWorld.settled(2, 2);
+  world.ask(['SET', 'page', 'x'.repeat(4000)], ...times(200, 'GET', 'page'));
+  expect(world.number('MEMORY', 'USAGE', 'page')).toBeLessThan(4000);
+  expect((await topKeys(world)).hot[0]).toMatchObject({ key: 'page', valueBytes: 4000 });
+});
+
 test('big keys are found after a restart, and with a node that is down', async () => {
   const world = await DoctorWorld.settled(4, 2);
   const small = Array.from({ length: 30_000 }, (_, i) => [`small:${i}`, 'x']);
