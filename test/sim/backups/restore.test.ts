@@ -7,6 +7,10 @@ import path from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
 
 import { crc32 } from '../../../src/adapters/hashes.js';
+import { ByteWriter, encodeUtf8 } from '../../../src/foundation/base/index.js';
+import { viewOfString } from '../../../src/operations/backups/key-selection.js';
+import { compressedFormOf } from '../../../src/operations/compression.js';
+import { KeyRecordKind, putKeyRecord, viewOfValue } from '../../../src/replication/codec/index.js';
 import { decodeManifest, encodeManifest } from '../../../src/operations/backups/manifest.js';
 import type { ControlMethods, RestoreState } from '../../../src/foundation/ports/index.js';
 import { BackupWorld } from '../worlds/backup-world.js';
@@ -213,6 +217,38 @@ test('H7 a restore survives leader failures, and a batch that arrives after it f
     );
   copy.run(2000);
   expect([new Set(replies), copy.number('DBSIZE')]).toEqual([new Set(['STALE_MAP']), 0]);
+});
+
+test("a leader checks the compressed strings that it is sent, and applies the cluster's rules to them", async () => {
+  const { copy } = await backedUp(1, 10, 1, 1);
+  await copy.json('rules set secret:* --compress off');
+  const text = 'page'.repeat(1000);
+  const compressed = compressedFormOf(encodeUtf8(text)) as Uint8Array;
+  const restoreAs = (key: string, value: Uint8Array) => {
+    const records = new ByteWriter();
+    putKeyRecord(
+      records,
+      KeyRecordKind.put,
+      0,
+      0,
+      viewOfString(encodeUtf8(key), value),
+      viewOfValue(value, true),
+    );
+    copy.beforeCall = (method, _address, request) => {
+      if (method === 'restoreShard' && 'action' in request && request.action === 'add')
+        Object.assign(request, { records: records.view() });
+    };
+    return copy.quorate(`${RESTORE} --into new:`);
+  };
+  const withWrongLength = compressed.with(3, (compressed[3] as number) + 1);
+  for (const malformed of [compressed.subarray(0, -1), withWrongLength])
+    expect((await restoreAs('page', malformed)).err).toContain('malformed records');
+  expect(copy.number('DBSIZE')).toBe(0);
+  for (const key of ['page', 'secret:page']) {
+    expect(await restoreAs(key, compressed)).toMatchObject({ code: 0 });
+    expect(copy.ask(['GET', key]).join()).toContain(text);
+    expect(copy.number('MEMORY', 'USAGE', key) > text.length).toBe(key === 'secret:page');
+  }
 });
 
 test('H7 a cluster that is too small stays closed, whatever its eviction policy', async () => {
