@@ -20,7 +20,7 @@ import {
   UNARY_REQUESTS,
 } from '../../../src/foundation/cache-codec/index.js';
 import { connect, type CacheClient } from '../../../src/roots/sdk.js';
-import { testCluster } from '../../../src/roots/testing.js';
+import { testCluster, type TestNode } from '../../../src/roots/testing.js';
 import { bytesAllocatedBy } from '../../support/allocations.js';
 import '../../support/checked-buffers.js';
 import { GrpcClient } from '../../support/clients/grpc-client.js';
@@ -173,6 +173,8 @@ describe('a node', () => {
   afterAll(async () => {
     session.destroy();
     await cache.close();
+    // `close` would kill the node, which leaves the buffers of its latest entries as garbage.
+    await cluster.stop(cluster.nodes[0] as TestNode);
     await cluster.close();
     await until(() => BUFFERS.ownedCount === ownedCount, 'all buffers are back in the pool', 10_000);
   });
