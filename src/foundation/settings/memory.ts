@@ -84,7 +84,7 @@ export interface MemoryPlan {
   readonly clientBytesMax: number;
   /** The total for buffers that wait to be used again (foundation/base/buffer-pool.ts). */
   readonly poolBytesMax: number;
-  /** The total for the decompressed blocks of hot strings (shard/store/strings/plain-blocks.ts). */
+  /** The total for the decompressed blocks of hot strings (shard/store/table/plain-blocks.ts). */
   readonly plainBlocksBytesMax: number;
   /** Whether V8's young generation is kept small, which costs CPU time. */
   readonly keepsYoungGenerationSmall: boolean;

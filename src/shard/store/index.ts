@@ -41,8 +41,8 @@ export {
   ITEM_CHARGE_BYTES,
   STRING_TYPE,
 } from './table/item.js';
-export { PLAIN_BLOCKS } from './strings/plain-blocks.js';
-export { copyPlain, plainLengthOf, plainRangeOf, type StoredString } from './strings/plain-bytes.js';
+export { PLAIN_BLOCKS } from './table/plain-blocks.js';
+export { copyPlain, plainLengthOf, plainRangeOf, type StoredString } from './table/plain-bytes.js';
 export {
   countsAsResult,
   isLease,

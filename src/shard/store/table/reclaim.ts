@@ -3,7 +3,7 @@
  * (docs/design/data.md#the-allocator). These functions may move any table's bytes, so they invalidate every `Item` and
  * `RecordView`, except for views of pinned buffers (large-buffers.ts).
  */
-import { PLAIN_BLOCKS } from '../strings/plain-blocks.js';
+import { PLAIN_BLOCKS } from './plain-blocks.js';
 import { DEFRAG_WORK_RATIO, SHARED_ARENAS, SHARED_FRAMES } from './arenas.js';
 import { reclaimPages } from './pages.js';
 import { forgetPages } from './tree.js';

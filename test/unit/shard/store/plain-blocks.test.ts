@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Prng } from '../../../../src/foundation/base/index.js';
 import { BLOCK_BYTES, blockAt } from '../../../../src/foundation/base/compression/index.js';
-import { PlainBlocks } from '../../../../src/shard/store/strings/plain-blocks.js';
+import { PlainBlocks } from '../../../../src/shard/store/table/plain-blocks.js';
 import { compressedOf, pageOf } from '../../../support/compressed-strings.js';
 
 function blockOf(prng: Prng, length: number) {

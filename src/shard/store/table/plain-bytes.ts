@@ -7,7 +7,7 @@ import {
   decompressBlockInto,
   plainLengthAt,
 } from '../../../foundation/base/compression/index.js';
-import { COMPRESSED_STRING_TYPE, type StoredItem } from '../table/item.js';
+import { COMPRESSED_STRING_TYPE, type StoredItem } from './item.js';
 import { PLAIN_BLOCKS } from './plain-blocks.js';
 
 export type StoredString = Pick<StoredItem, 'type' | 'version' | 'valueBytes' | 'valueStart' | 'valueEnd'>;
