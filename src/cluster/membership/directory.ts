@@ -14,7 +14,12 @@ import {
   type NodeId,
   type Term,
 } from '../../foundation/base/index.js';
-import { evictedPrefixesOf, plainPrefixesOf } from '../../foundation/settings/index.js';
+import {
+  evictedPrefixesOf,
+  mayCompressKey,
+  plainPrefixesOf,
+  type NodeSettings,
+} from '../../foundation/settings/index.js';
 import type { ClusterDirectory, ShardMap } from '../../foundation/topology/index.js';
 import type { Host } from '../../replication/host/index.js';
 import type { Timers } from '../../foundation/ports/index.js';
@@ -28,6 +33,7 @@ export interface DirectoryDeps {
   readonly host: Pick<Host, 'replica' | 'all'>;
   readonly view: Pick<ClusterView, 'map' | 'state' | 'hints'>;
   readonly timers: Timers;
+  readonly settings: Pick<NodeSettings, 'internal'>;
 }
 
 export class Directory implements ClusterDirectory {
@@ -55,7 +61,15 @@ export class Directory implements ClusterDirectory {
   }
 
   plainPrefixes(): readonly string[] {
-    return plainPrefixesOf(this.deps.view.state);
+    return this.compresses ? plainPrefixesOf(this.deps.view.state) : [''];
+  }
+
+  /** Whether the key has none of those prefixes. */
+  readonly mayCompressKey = (bytes: Uint8Array, start: number, end: number): boolean =>
+    this.compresses && mayCompressKey(this.deps.view.state, bytes, start, end);
+
+  private get compresses(): boolean {
+    return this.deps.settings.internal.compressedBytesMin > 0;
   }
 
   leaderOf(shard: GroupId): NodeId {

@@ -349,8 +349,8 @@ export const nodeSettingsSchema = z.strictObject({
         .int()
         .min(KIB)
         .default(64 * MIB),
-      /** Shorter strings aren't compressed. With 1, even those that don't shrink are. */
-      compressedBytesMin: z.int().min(1).default(KIB),
+      /** Shorter strings aren't compressed. With 1, even those that don't shrink are, and with 0, none. */
+      compressedBytesMin: z.int().min(0).default(KIB),
       /** The size of the ballast file, which is deleted to free space when the disk is full. */
       ballastBytes: z
         .int()

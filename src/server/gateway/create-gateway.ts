@@ -101,7 +101,7 @@ export function createGateway(deps: CreateGatewayDeps): GatewayParts {
     waiters: new Waiters({ bus, directory, timers, bootNumber, metrics }),
     limits,
     onMapChange: (listener) => directory.onChange(listener),
-    compression: { bytesMin: settings.internal.compressedBytesMin, allows: deps.mayCompressKey },
+    compression: { bytesMin: settings.internal.compressedBytesMin || Infinity, allows: deps.mayCompressKey },
   });
   const announcer = new BusyAnnouncer({
     busy: dispatcher.busy,

@@ -42,7 +42,6 @@ import type { ByteStream, Instance, NodePorts } from '../../foundation/ports/ind
 import {
   applyOverrides,
   clusterSettingsOf,
-  mayCompressKey,
   HEARTBEAT_TICKS,
   type NodeSettings,
 } from '../../foundation/settings/index.js';
@@ -256,7 +255,7 @@ export class ClusterNode {
       canReach: (witness, node) => view.reachability.canReach(witness, node),
       ownershipOf: (shard) => ownershipOf(view.state, shardWithId(view.state, shard) as MetaShard),
       readOnlyReason: () => clusterSettingsOf(view.state).readOnly?.reason ?? null,
-      mayCompressKey: (bytes, start, end) => mayCompressKey(view.state, bytes, start, end),
+      mayCompressKey: directory.mayCompressKey,
       isRestoring: () => this.admin.isRestoring(),
       isShuttingDown: () => this.shutdown.isInProgress,
       whyLoading: (shard) => loadingNodes.whyWaiting(shard),
@@ -279,7 +278,7 @@ export class ClusterNode {
       coldStore: options.cold.store,
       releaseReplies: () => gateway.connections.releaseReplies(),
       writeRejection,
-      mayCompressKey: (bytes, start, end) => mayCompressKey(view.state, bytes, start, end),
+      mayCompressKey: directory.mayCompressKey,
       hasRoomFor: options.hasRoomFor,
       isLeaving: options.isLeaving,
       isLoading: () => this.isLoading,

@@ -13,6 +13,7 @@ import type { InputSource } from '../../fuzz/input.js';
 import { connectAs, PASSWORD } from '../../fuzz/logins.js';
 import { recordPeer } from '../../fuzz/peer-inputs.js';
 import { recordResp } from '../../fuzz/resp-inputs.js';
+import { fillerOf } from '../../support/filler.js';
 
 /** A short timeout, for tests that wait for something that never happens. */
 const SHORT_TIMEOUT = { ...LIMITS, timeoutMs: 200 };
@@ -65,7 +66,7 @@ it('finds memory and sockets that a node keeps', async () => {
   const open = () => connectAs('unrestricted', cluster.target.resp);
   const holder = await open();
   await holder.call('MULTI');
-  for (let i = 0; i < 16; i++) await holder.call('SET', 'a', 'x'.repeat(MIB));
+  for (let i = 0; i < 16; i++) await holder.call('SET', 'a', fillerOf(MIB));
   await expect(fuzzer.checkGrowth({ ...LIMITS, bufferGrowthBytesMax: 12 * MIB })).rejects.toThrow(
     /^growth: .* has grown by/,
   );

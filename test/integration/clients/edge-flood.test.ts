@@ -9,13 +9,14 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
+import { fillerOf } from '../../support/filler.js';
 
 const SHARDS = 4;
 const CONNECTIONS = 24;
 /** Commands in flight per connection. The total exceeds a node's limit. */
 const PIPELINED = 400;
 const ROUNDS = 6;
-const VALUE = 'f'.repeat(1024);
+const VALUE = fillerOf(1024);
 
 let sandbox: Sandbox;
 let nodes: ServerNode[] = [];

@@ -3,6 +3,7 @@ import { expect, onTestFinished, test } from 'vitest';
 import { BUFFERS } from '../../../src/foundation/base/index.js';
 import { testCluster } from '../../../src/roots/testing.js';
 import { bytesAllocatedBy, connectTo } from '../../support/allocations.js';
+import { fillerOf } from '../../support/filler.js';
 
 test('the count includes buffers that have been collected', async () => {
   let allocatedBytes = 0;
@@ -34,7 +35,7 @@ test.each([
   onTestFinished(() => cluster.close());
   const ask = await connectTo(cluster.redisUrl);
   const keys = KEYS.slice(0, depth);
-  const value = `$${bytes}\r\n${'v'.repeat(bytes)}\r\n`;
+  const value = `$${bytes}\r\n${fillerOf(bytes)}\r\n`;
   for (const key of keys)
     await ask(Buffer.from(`*3\r\n$3\r\nSET\r\n$1\r\n${key}\r\n${value}`), '+OK\r\n'.length);
   const isOne = command === 'MGET';

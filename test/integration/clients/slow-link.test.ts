@@ -11,6 +11,7 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { connect } from '../../../src/roots/sdk.js';
+import { fillerOf } from '../../support/filler.js';
 
 const LINK = { delayMs: 5, bytesPerSecond: 1_000_000 };
 const VALUE_BYTES = 3_000_000;
@@ -52,7 +53,7 @@ it('the SDK sends a large write once, although its upload takes longer than a no
   const { port } = proxy.address() as net.AddressInfo;
   const cache = await connect({ endpoints: [`127.0.0.1:${port}`], deadline: '60s' });
   onTestFinished(() => cache.close());
-  await cache.set('large', new Uint8Array(VALUE_BYTES), { as: 'bytes' });
+  await cache.set('large', Buffer.from(fillerOf(VALUE_BYTES)), { as: 'bytes' });
   expect(await cache.call('STRLEN', 'large')).toBe(VALUE_BYTES);
   expect(uploadedBytes).toBeGreaterThan(VALUE_BYTES);
   expect(uploadedBytes).toBeLessThan(2 * VALUE_BYTES);

@@ -1,9 +1,11 @@
 /** Counts the bytes of all new `ArrayBuffer`s while large values are overwritten, with their logs and checkpoints. */
 import { expect, onTestFinished, test } from 'vitest';
-import { BUFFERS } from '../../../src/foundation/base/index.js';
+import { BUFFERS, Prng } from '../../../src/foundation/base/index.js';
 import { memoryPlan } from '../../../src/foundation/settings/index.js';
 import { testCluster } from '../../../src/roots/testing.js';
 import { bytesAllocatedBy, connectTo } from '../../support/allocations.js';
+import { pageOf } from '../../support/compressed-strings.js';
+import { fillerOf } from '../../support/filler.js';
 
 const VALUE_BYTES = 200_000;
 const KEYS = 48;
@@ -11,16 +13,26 @@ const DEPTH = 8;
 /** Three nodes allocate more during their first overwrites, and afterwards in bursts, which a short count misjudges. */
 const WARM_OVERWRITES = 14;
 const COUNTED_OVERWRITES = 40;
-const VALUE = `$${VALUE_BYTES}\r\n${'<li>item</li>'.repeat(VALUE_BYTES).slice(0, VALUE_BYTES)}\r\n`;
-const PIPELINES = Array.from({ length: KEYS / DEPTH }, (_, i) =>
-  Buffer.from(
-    Array.from({ length: DEPTH }, (_, j) => `*3\r\n$3\r\nSET\r\n$3\r\n${i}:${j}\r\n${VALUE}`).join(''),
-  ),
-);
+const VALUES = {
+  plain: fillerOf(VALUE_BYTES),
+  compressed: Buffer.from(pageOf(new Prng(1), VALUE_BYTES)).toString(),
+};
 
-test.each([1, 3])(
-  'SETs of 200 KB allocate at most 0.25 bytes for each byte, on each of %i nodes',
-  async (nodes) => {
+function pipelinesOf(value: string): Buffer[] {
+  const set = (key: string): string => `*3\r\n$3\r\nSET\r\n$3\r\n${key}\r\n$${VALUE_BYTES}\r\n${value}\r\n`;
+  return Array.from({ length: KEYS / DEPTH }, (_, i) =>
+    Buffer.from(Array.from({ length: DEPTH }, (_, j) => set(`${i}:${j}`)).join('')),
+  );
+}
+
+test.each([
+  ['plain', 1],
+  ['plain', 3],
+  ['compressed', 1],
+] as const)(
+  'SETs of 200 KB that are stored %s allocate at most 0.25 bytes for each byte, on each of %i nodes',
+  async (form, nodes) => {
+    const pipelines = pipelinesOf(VALUES[form]);
     // The nodes share this process's pool, which only a server sizes.
     const { keptBytesMax } = BUFFERS;
     BUFFERS.keptBytesMax = nodes * memoryPlan(256 * 1024 * 1024).poolBytesMax;
@@ -29,7 +41,7 @@ test.each([1, 3])(
     onTestFinished(() => cluster.close());
     const ask = await connectTo((await cluster.leaderOf('key')).redisUrl);
     const overwrite = async (times: number): Promise<void> => {
-      for (let i = 0; i < times; i++) for (const sets of PIPELINES) await ask(sets, DEPTH * '+OK\r\n'.length);
+      for (let i = 0; i < times; i++) for (const sets of pipelines) await ask(sets, DEPTH * '+OK\r\n'.length);
     };
     await overwrite(WARM_OVERWRITES);
     const bytes = await bytesAllocatedBy(() => overwrite(COUNTED_OVERWRITES));

@@ -12,6 +12,7 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 import { connect as connectSdk } from '../../../src/roots/sdk.js';
 import { CHROMIUM, NO_BROWSER, openBrowser } from '../../support/clients/browser.js';
+import { fillerOf } from '../../support/filler.js';
 
 const TITLE = `the console on one node${CHROMIUM === undefined ? ` (${NO_BROWSER})` : ''}`;
 const HOUR_MS = 3_600_000;
@@ -306,14 +307,14 @@ describe.skipIf(CHROMIUM === undefined)(TITLE, () => {
     let keys = 0;
     const fill = async (bytes: number): Promise<boolean> => {
       const writes = Array.from({ length: 40 }, () =>
-        redis.set(`fill:${keys++}`, 'x'.repeat(bytes)).catch(String),
+        redis.set(`fill:${keys++}`, fillerOf(bytes)).catch(String),
       );
       return (await Promise.all(writes)).every((outcome) => outcome.includes('OOM command'));
     };
     for (const bytes of [50_000, 500]) await until(() => fill(bytes), 'the memory is full');
     await open('shared');
     await press('Edit');
-    await type('mine', 'x'.repeat(20_000));
+    await type('mine', fillerOf(20_000));
     await reply('Save');
     await dialog().getByText('The memory is full').waitFor();
     await reply('Cancel');

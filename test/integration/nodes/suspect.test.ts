@@ -16,6 +16,7 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
 import { figureOf } from '../../support/processes/live-node.js';
+import { fillerOf } from '../../support/filler.js';
 
 const SHARDS = 4;
 const KEYS = 400;
@@ -42,7 +43,7 @@ async function rowsOf(node: ServerNode): Promise<Row[]> {
 /** Kills the node, and flips a bit in a journal batch that isn't drained yet, and isn't the last one. */
 async function damageJournal(node: ServerNode, client: RespClient): Promise<void> {
   // A value that is larger than a segment is drained immediately, which postpones the next drain.
-  expect(await client.call('SET', 'large', 'v'.repeat(768 * 1024))).toBe('OK');
+  expect(await client.call('SET', 'large', fillerOf(768 * 1024))).toBe('OK');
   await until(async () => (await figureOf(node, 'quorate_log_journal_bypasses_total')) > 0, 'a drain');
   const file = path.join(node.directory, 'log', 'journal');
   for (const value of ['the damaged batch', 'a later batch']) {

@@ -16,6 +16,7 @@ import {
 } from '../../../chaos/processes/process-cluster.js';
 import { ReplyError, RespClient } from '../../../chaos/clients/resp-client.js';
 import { runInProcess } from '../../support/processes/run-in-process.js';
+import { fillerOf } from '../../support/filler.js';
 
 const USAGE = 2;
 const REJECTED = 3;
@@ -138,7 +139,7 @@ describe('quorate config', () => {
     await set('valueBytesMax', '1kb');
     const cache = await connect({ endpoints: [node.grpc], deadline: 30_000 });
     onTestFinished(() => cache.close());
-    const medium = 'v'.repeat(2000);
+    const medium = fillerOf(2000);
     const put = async (): Promise<number> =>
       (await fetch(`http://127.0.0.1:${node.ports.http}/v1/keys/big`, { method: 'PUT', body: medium }))
         .status;
@@ -158,7 +159,7 @@ describe('quorate config', () => {
     await untilValueLimit(5 * 2 ** 20);
     expect(await put()).toBeLessThan(300);
     expect(await client.call('SET', 'big', medium)).toBe('OK');
-    const large = 'v'.repeat(4_300_000);
+    const large = fillerOf(4_300_000);
     await cache.set('big', large);
 
     const lowest = {

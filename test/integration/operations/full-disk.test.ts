@@ -15,10 +15,11 @@ import {
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
 import { RespClient } from '../../../chaos/clients/resp-client.js';
+import { fillerOf } from '../../support/filler.js';
 
 const RUN_MS_MAX = 240_000;
 const DISK_MIB = 48;
-const VALUE = 'v'.repeat(64 * 1024);
+const VALUE = fillerOf(64 * 1024);
 /** Use a small ballast and no reserve, so that the node doesn't reject writes before the disk is actually full. */
 const SETTINGS = [
   '--disk-reserve-bytes',

@@ -14,6 +14,7 @@ import { connect, type CacheClient } from '../../../src/roots/sdk.js';
 import { runCommand } from '../../support/clients/command-line.js';
 import { stableTestCluster } from '../../support/processes/stable-leaders.js';
 import { Sandbox, until } from '../../../chaos/processes/process-cluster.js';
+import { fillerOf } from '../../support/filler.js';
 
 const PATIENT = { deadline: '60s' } as const;
 const EVENTS_MAX = 2000;
@@ -278,7 +279,7 @@ describe('explain', () => {
     expect(await out('explain brief')).toMatch(/^state +absent: expired/m);
     const watch = cache.watch({ prefix: 'full:' });
     await watch.ready();
-    await cache.setMany(Array.from({ length: 40 }, (_, i) => [`full:${i}`, 'x'.repeat(100_000)]));
+    await cache.setMany(Array.from({ length: 40 }, (_, i) => [`full:${i}`, fillerOf(100_000)]));
     await run('rules set full:* --max-memory 1mb --evict lru --yes');
     for await (const event of watch) {
       if (event.type !== 'evicted') continue;

@@ -220,7 +220,8 @@ test('H7 a restore survives leader failures, and a batch that arrives after it f
 });
 
 test("a leader checks the compressed strings that it is sent, and applies the cluster's rules to them", async () => {
-  const { copy } = await backedUp(1, 10, 1, 1);
+  const { store } = await backedUp(1, 10, 1, 1);
+  const copy = new BackupWorld(1, 2, store, { nodes: 1, compressedBytesMin: 1024 });
   await copy.json('rules set secret:* --compress off');
   const text = 'page'.repeat(1000);
   const compressed = compressedFormOf(encodeUtf8(text)) as Uint8Array;

@@ -3,6 +3,7 @@ import { Readable } from 'node:stream';
 import { expect, test } from 'vitest';
 
 import { FollowingWorld } from '../worlds/following-world.js';
+import { fillerOf } from '../../support/filler.js';
 
 test.for([
   'config set eviction.policy none',
@@ -20,13 +21,13 @@ test.for([
     const keys = async (): Promise<string[]> => Object.keys(await world.keysOf(cache)).sort();
     for (const line of ['config set memory.max 16mb', setUp]) await quorate(`${line} --yes`);
     await world.target.sleep(5000);
-    const value = 'v'.repeat(220_000);
+    const value = fillerOf(220_000);
     await Promise.allSettled(
       Array.from({ length: 8 }, async (_, writer) => {
         for (let i = 0; i < 14; i++) await cache.set(`page:${writer}:${i}`, value);
       }),
     );
-    await Promise.allSettled(Array.from({ length: 200 }, (_, i) => cache.set(`page:${i}`, 'v'.repeat(2000))));
+    await Promise.allSettled(Array.from({ length: 200 }, (_, i) => cache.set(`page:${i}`, fillerOf(2000))));
     await world.target.sleep(5000);
     const before = await keys();
     expect(before.length).toBeLessThan(8 * 14 + 200);

@@ -9,6 +9,7 @@ import { stateOf } from '../../support/clients/cluster-keys.js';
 import type { RanCommand } from '../../support/clients/command-line.js';
 import { gate } from '../worlds/cache-world.js';
 import { FollowingWorld } from '../worlds/following-world.js';
+import { fillerOf } from '../../support/filler.js';
 
 function exportOf(states: readonly KeyState[]): Buffer[] {
   const writer = new ExportWriter();
@@ -83,7 +84,7 @@ test('an RDB file with an invalid collection or library changes nothing', () => 
 
 test("a file that can't fit changes nothing, unless its keys may be evicted", () => {
   const world = new FollowingWorld(7, 3);
-  const value = 'v'.repeat(100_000);
+  const value = fillerOf(100_000);
   const file = exportOf(Array.from({ length: 80 }, (_, i) => stateOf(`page:${i}`, value)));
   return world.play(async (_source, target) => {
     const refusal = async (chunks: Buffer[], flags: string): Promise<string> => {

@@ -12,6 +12,7 @@ import { splitSlotsOf } from '../../../src/operations/split-ahead.js';
 import { stateOf } from '../../support/clients/cluster-keys.js';
 import { FollowingWorld } from '../worlds/following-world.js';
 import { ReshardingWorld } from '../worlds/resharding-world.js';
+import { fillerOf } from '../../support/filler.js';
 
 const KEYS = 300;
 const VALUE_BYTES = 10_000;
@@ -104,7 +105,7 @@ test('an import of a file splits for the keys that it will write', () => {
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const [file, writer] = [path.join(directory, 'keys'), new ExportWriter()];
   const states = Array.from({ length: 2 * KEYS }, (_, i) =>
-    stateOf(`key:${i >> 1}`, 'v'.repeat(VALUE_BYTES), i % 2),
+    stateOf(`key:${i >> 1}`, fillerOf(VALUE_BYTES), i % 2),
   );
   writeFileSync(file, Buffer.concat([writer.head('source', 0), writer.lines(states), writer.end()]));
   const world = new FollowingWorld(1);
@@ -120,7 +121,7 @@ test('an import of a file splits for the keys that it will write', () => {
 test('so does an import of a file that is redirected to standard input, from its current position', () => {
   const directory = mkdtempSync(path.join(os.tmpdir(), 'quorate-split-'));
   const [file, writer, skipped] = [path.join(directory, 'keys'), new ExportWriter(), Buffer.from('#\n')];
-  const states = Array.from({ length: KEYS }, (_, i) => stateOf(`key:${i}`, 'v'.repeat(VALUE_BYTES)));
+  const states = Array.from({ length: KEYS }, (_, i) => stateOf(`key:${i}`, fillerOf(VALUE_BYTES)));
   writeFileSync(file, Buffer.concat([skipped, writer.head('source', 0), writer.lines(states), writer.end()]));
   const fd = openSync(file, 'r');
   onTestFinished(() => {
@@ -140,7 +141,7 @@ test('so does an import of a file that is redirected to standard input, from its
 
 function pipedKeys(count: number): Readable {
   const writer = new ExportWriter();
-  const states = Array.from({ length: count }, (_, i) => stateOf(`key:${i}`, 'v'.repeat(VALUE_BYTES)));
+  const states = Array.from({ length: count }, (_, i) => stateOf(`key:${i}`, fillerOf(VALUE_BYTES)));
   return Readable.from([writer.head('source', 0), writer.lines(states), writer.end()]);
 }
 

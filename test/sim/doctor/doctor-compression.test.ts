@@ -16,6 +16,7 @@ function compresses(world: DoctorWorld, key: string): boolean {
 test('the option covers longer prefixes, and the shards get only the rules that they need', async () => {
   const replicas: Kv[] = [];
   const world = await DoctorWorld.settled(2, 1, {
+    compressedBytesMin: 1024,
     createNode: (ports, settings, onRaft, onKv, kvOptions) =>
       nodeUnderTest(null)(
         ports,
@@ -52,6 +53,7 @@ test('the option covers longer prefixes, and the shards get only the rules that 
 test('the option is rejected before version 8, and a read-only cluster has it before any value is compressed', async () => {
   let versions = { ...KNOWN_VERSIONS, max: 7 };
   const world = await DoctorWorld.settled(2, 2, {
+    compressedBytesMin: 1024,
     createNode: (...given) => nodeUnderTest(null, { versions })(...given),
   });
   versions = KNOWN_VERSIONS;

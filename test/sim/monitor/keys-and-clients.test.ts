@@ -64,7 +64,7 @@ test('each use of a key counts once, regardless of the node and the command', as
 });
 
 test('a hot key that is stored compressed is shown with its length', async () => {
-  const world = await DoctorWorld.settled(2, 2);
+  const world = await DoctorWorld.settled(2, 2, { compressedBytesMin: 1024 });
   world.ask(['SET', 'page', 'x'.repeat(4000)], ...times(200, 'GET', 'page'));
   expect(world.number('MEMORY', 'USAGE', 'page')).toBeLessThan(4000);
   expect((await topKeys(world)).hot[0]).toMatchObject({ key: 'page', valueBytes: 4000 });

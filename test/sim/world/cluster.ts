@@ -99,7 +99,7 @@ export interface ClusterOptions {
   readonly encryption?: 'on' | 'changing';
   /** See `LogSizes`. */
   readonly valueFileBytesMin?: number;
-  /** See the internal setting. */
+  /** See the internal setting. By default nothing is compressed, so that a value takes the memory and time of its length. */
   readonly compressedBytesMin?: number;
   /** The change feed window. Random for each node by default. */
   readonly feed?: FeedLimits | undefined;
@@ -601,7 +601,7 @@ export class SimCluster {
             checkpointEntries: options.checkpointEntries,
             feedEventsMax: feed.eventsMax,
             inflightBytesMax: options.inflightBytesMax,
-            compressedBytesMin: options.compressedBytesMin,
+            compressedBytesMin: options.compressedBytesMin ?? 0,
             ballastBytes: 16 * 1024,
           },
         }),

@@ -45,6 +45,7 @@ export class PlainWorld {
       readonly zones?: number;
       readonly sync?: boolean;
       readonly checkpointEntries?: number;
+      readonly compressedBytesMin?: number;
       readonly requestTimeoutMs?: number;
       readonly feed?: ClusterOptions['feed'];
       readonly moreListeners?: ClusterOptions['moreListeners'];
@@ -73,6 +74,7 @@ export class PlainWorld {
         inflightBytesMax: 64 << 20,
         print: null,
         sync: options.sync ?? true,
+        compressedBytesMin: options.compressedBytesMin,
         feed: options.feed,
         moreListeners: options.moreListeners,
         ...(options.reads === undefined ? null : { reads: options.reads }),
