@@ -1,5 +1,6 @@
 /** Large commands and results pass between nodes and shards in reused buffers, which are overwritten when released. */
 import '../../support/checked-buffers.js';
+import { randomBytes } from 'node:crypto';
 import { Redis } from 'ioredis';
 import { expect, onTestFinished, test } from 'vitest';
 import { BUFFERS, RESULT_BUFFERS } from '../../../src/foundation/base/index.js';
@@ -22,8 +23,10 @@ test.each([
     const reads = await Promise.all([redis.mgetBuffer(KEYS), ...KEYS.map((key) => redis.getBuffer(key))]);
     return reads.flat();
   };
-  for (const round of [1, 2]) {
-    const values = SIZES.map((bytes) => Buffer.alloc(bytes, `${round} ${bytes} `));
+  for (const round of ['plain', 'compressed', 'plain', 'compressed']) {
+    const values = SIZES.map((bytes) =>
+      round === 'plain' ? randomBytes(bytes) : Buffer.alloc(bytes, `${round} ${bytes} `),
+    );
     const writes = Promise.all(values.map((value, i) => redis.set(KEYS[i] as string, value)));
     // The first reads follow the writes through the log.
     const reads = [...(await readAll()), ...(await readAll())];
@@ -36,6 +39,8 @@ test.each([
   await Promise.race([redis.ping().catch(() => undefined), cluster.ready()]);
   redis.disconnect();
   await unread;
+  // `close` would kill the nodes, which leaves the buffers of their latest entries as garbage.
+  for (const node of cluster.nodes) await cluster.stop(node);
   await cluster.close();
   await expect.poll(() => [BUFFERS.ownedCount, RESULT_BUFFERS.ownedCount]).toEqual(owned);
 });

@@ -7,6 +7,7 @@ import { Directory, type DirectoryDeps } from '../../../../src/cluster/membershi
 import { ClusterView } from '../../../../src/cluster/membership/cluster-view.js';
 import { makeState } from '../../../support/loop/meta.js';
 import { ManualTime } from '../../server/api/resp/resp-harness.js';
+import { nodeSettingsSchema } from '../../../../src/foundation/settings/index.js';
 
 /** The parts of a replica that the directory uses. */
 interface FakeReplica {
@@ -29,7 +30,7 @@ beforeEach(() => {
     replica: (group: number) => replicas.get(group) ?? null,
     all: () => replicas.values(),
   } as unknown as DirectoryDeps['host'];
-  directory = new Directory({ nodeId: 1, host, view, timers: time });
+  directory = new Directory({ nodeId: 1, host, view, timers: time, settings: nodeSettingsSchema.parse({}) });
 });
 
 function replica(leaderNode: number, term: number, serves = false): FakeReplica {

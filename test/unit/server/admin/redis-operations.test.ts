@@ -15,7 +15,7 @@ it.each([
     const replies: ((outcome: { kind: string }) => void)[] = [];
     const replicas = [1, 2].map((group) => ({
       group,
-      kv: { bytes: 0, memoryBytes: 0, databaseStats: () => [] },
+      kv: { bytes: 0, memoryBytes: 0, databaseStats: () => [], figures: () => ({ savedBytes: 0 }) },
       raft: {},
       checkpoints: { written: 0, pointers: [], request: (reply: (typeof replies)[0]) => replies.push(reply) },
     }));
