@@ -8,6 +8,7 @@
 import { appendFileSync } from 'node:fs';
 
 import type { ShardState } from '../../src/shard/kv/state/shard-state.js';
+import { plainRangeOf } from '../../src/shard/store/table/plain-bytes.js';
 import { recordedValue } from '../clients/values.js';
 import { evictionsPath, type NotedEviction } from '../cluster/evictions.js';
 
@@ -20,7 +21,7 @@ export function evictionNotes(data: string): (shard: EvictingShard) => void {
     const noted: NotedEviction = {
       key: text(item.keyBytes, item.keyStart, item.keyEnd),
       version: item.version,
-      value: recordedValue(text(item.valueBytes, item.valueStart, item.valueEnd)),
+      value: recordedValue(Buffer.from(plainRangeOf(item)).toString()),
       // All processes on this machine share the same monotonic clock.
       atNs: String(process.hrtime.bigint()),
     };

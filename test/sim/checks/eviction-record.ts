@@ -6,7 +6,7 @@
  * therefore still catches a bug that drops items other than those listed in the log.
  */
 import { assert, ByteReader, decodeUtf8 } from '../../../src/foundation/base/index.js';
-import { Item } from '../../../src/shard/store/index.js';
+import { Item, plainLengthOf, plainRangeOf } from '../../../src/shard/store/index.js';
 import { Op } from '../../../src/shard/protocol/index.js';
 import type { Kv } from '../../../src/shard/kv/index.js';
 import { COMMAND_HEADER_BYTES } from '../../../src/shard/protocol/command-encoding.js';
@@ -74,7 +74,7 @@ export class EvictionRecord {
       if (item.expiryMs !== 0 && item.expiryMs <= stampMs) continue;
       this.known.add(name);
       const key = nameOf(database, decodeUtf8(item.keyBytes, item.keyStart, item.keyEnd));
-      const value = decodeUtf8(item.valueBytes, item.valueStart, item.valueEnd);
+      const value = decodeUtf8(plainRangeOf(item), 0, plainLengthOf(item));
       this.operations.push(toOperation({ key, value, atNs: nowNs(loop) }, history));
     }
   }

@@ -44,6 +44,7 @@ import { SimCluster, type CreateSimNode } from '../world/cluster.js';
 import { SimLoop } from '../world/loop.js';
 import { SimNetwork } from '../world/network.js';
 import { drawPace, pausingNode } from '../worlds/pausing-node.js';
+import { COMPRESSED_BYTES_MIN } from '../../../src/foundation/base/compression/index.js';
 
 export interface RunOptions {
   readonly seed: number;
@@ -208,6 +209,7 @@ class Run {
         onKv(kv);
       });
     this.cluster = new SimCluster(loop, this.network, prng.stream('nodes'), createNode, observer, {
+      compressedBytesMin: COMPRESSED_BYTES_MIN,
       ...swarm,
       print: options.print ?? null,
     });
