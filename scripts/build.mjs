@@ -158,7 +158,8 @@ function buildChaos(directory) {
     format: 'esm',
     target: 'node26',
     ...COMPACT,
-    external: EXTERNAL_PACKAGES,
+    // The preloaded module is copied to a directory without packages.
+    external: EXTERNAL_PACKAGES.filter((name) => name !== 'lz4js'),
     banner: { js: REQUIRE },
     legalComments: 'none',
     metafile: true,
