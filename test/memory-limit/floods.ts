@@ -14,6 +14,7 @@ import {
   PREFACE,
 } from '../support/clients/raw-http2.js';
 import { pace } from '../support/real-time.mjs';
+import { must } from '../../src/foundation/base/index.js';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -125,10 +126,43 @@ const poppingReaders = resp(1000, () =>
 );
 const WAVE_MS = 2000;
 
+const writers = resp(300, () => command('SET', 'written', randomBytes(8 * MIB)));
+const readers = resp(2000, () => repeat(60, command('GET', 'medium')));
+
+/** Each uses as much memory as it may: in long strings, in small tables, and in short strings. */
+const GREEDY_SCRIPTS = [
+  "local t, s = {}, string.rep('x', 1e6) for i = 1, 1e4 do t[i] = s .. i end",
+  'local t = {} for i = 1, 1e8 do t[i] = { i } end',
+  "local t, s = {}, string.rep('x', 200) for i = 1, 1e8 do t[i] = s .. i end",
+];
+const COMPILED_SCRIPTS = 600;
+
+/** Fills the cache of compiled scripts first. It ends when the last script has its reply. */
+async function scripts(clients: Clients): Promise<void> {
+  const socket = must((await clients.connect('resp', 1))[0], 'a connection');
+  const body = Array.from({ length: 1500 }, (_, i) => `x = x + ${i} * y[${i}]`).join('\n');
+  for (let i = 0; i < COMPILED_SCRIPTS; i++)
+    await firstReply(socket, command('EVAL', `local x, y = ${i} if x < 0 then ${body} end`, '0'));
+  for (const script of GREEDY_SCRIPTS) await firstReply(socket, command('EVAL', script, '1', 'written'));
+}
+
 export const FLOODS = {
-  readers: resp(2000, () => repeat(60, command('GET', 'medium'))),
+  readers,
   'small-readers': resp(2000, () => repeat(100, command('GET', 'small'))),
   'large-readers': resp(500, () => repeat(4, command('GET', 'large'))),
+  // These values take almost no memory until they are read.
+  async 'compressed-readers'(clients, scale) {
+    const keys = ['zeros:a', 'zeros:b', 'zeros:c', 'zeros:d'];
+    const socket = must((await clients.connect('resp', 1))[0], 'a connection');
+    for (const key of keys) await firstReply(socket, command('SET', key, Buffer.alloc(8 * MIB)));
+    const reads = [
+      command('GET', 'zeros:a'),
+      command('MGET', ...keys),
+      command('BITCOUNT', 'zeros:b'),
+      command('DUMP', 'zeros:c'),
+    ];
+    await Promise.all(reads.map((read) => clients.send('resp', 100 * scale, repeat(2, read))));
+  },
   // A read that a write follows can't be dropped and repeated.
   'mixed-readers': resp(1000, () => repeat(20, command('GET', 'medium'), command('DEL', 'missing'))),
   'write-readers': resp(300, () => repeat(2, command('GETEX', 'large', 'PERSIST'))),
@@ -142,7 +176,10 @@ export const FLOODS = {
       await pace(WAVE_MS);
     }
   },
-  writers: resp(300, () => command('SET', 'written', randomBytes(8 * MIB))),
+  writers,
+  scripts,
+  'scripts-and-clients': (clients, scale) =>
+    Promise.all([scripts(clients), readers(clients, scale / 2), writers(clients, scale)]),
   'small-writers': resp(3000, () => repeat(2, command('SET', 'written', randomBytes(200 * KIB)))),
   'largest-commands': resp(8, () => command('MSET', ...pairs(6, 10 * MIB))),
   'large-commands': resp(16, () => command('MSET', ...pairs(3, 8 * MIB))),

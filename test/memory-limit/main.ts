@@ -21,14 +21,29 @@ const SETUPS: Readonly<Record<string, Setup>> = {
     countsSockets: false,
     floods: ['readers', 'writers', 'unfinished-writers', 'largest-commands', 'used-connections', 'idle'],
   },
-  large: { limitMib: 1024, floods: ['readers', 'writers', 'largest-commands'] },
+  large: {
+    limitMib: 1024,
+    floods: [
+      'readers',
+      'compressed-readers',
+      'writers',
+      'largest-commands',
+      'scripts',
+      'scripts-and-clients',
+    ],
+  },
+  larger: { limitMib: 2048, floods: ['writers', 'scripts', 'scripts-and-clients'] },
   tls: {
     limitMib: 320,
     hasTls: true,
     scale: 0.25,
     floods: ['readers', 'writers', 'grpc-readers', 'http-readers', 'idle'],
   },
-  processes: { limitMib: 640, processes: 2, floods: ['readers', 'writers', 'large-readers'] },
+  processes: {
+    limitMib: 640,
+    processes: 2,
+    floods: ['readers', 'writers', 'large-readers', 'compressed-readers'],
+  },
   cluster: { limitMib: 320, nodeCount: 3, floods: ['readers', 'writers', 'large-readers', 'large-commands'] },
 };
 
