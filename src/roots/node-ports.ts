@@ -91,9 +91,17 @@ export interface RealNodePorts extends NodePorts {
  * Replaces `memory.max: auto` with a number. `servers` is the number of servers that share the machine. `processes` is
  * the number of processes that this server runs. The resulting `memory.max` is the total for those processes.
  */
-export function resolveMemory(settings: NodeSettings, servers: number, processes = 1): NodeSettings {
+export function resolveMemory(
+  settings: NodeSettings,
+  {
+    servers = 1,
+    processes = 1,
+    isEmbedded = false,
+  }: { servers?: number; processes?: number; isEmbedded?: boolean },
+): NodeSettings {
   if (settings.memory.max !== 'auto') return settings;
-  const max = processes * defaultMemoryMax(settings.storage, machineMemoryBytes() / servers / processes);
+  const max =
+    processes * defaultMemoryMax(settings.storage, machineMemoryBytes() / servers / processes, isEmbedded);
   return { ...settings, memory: { ...settings.memory, max } };
 }
 

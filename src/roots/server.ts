@@ -154,7 +154,7 @@ function runNode(
   parent: Parent,
   ended: (exitCode: number) => void,
 ): void {
-  const settings = resolveMemory(loaded.settings, nodesHere());
+  const settings = resolveMemory(loaded.settings, { servers: nodesHere() });
   const supervised = typeof parent === 'boolean' ? null : parent;
   const plan = memoryPlan(settings.memory.max);
   BUFFERS.keptBytesMax = plan.poolBytesMax;

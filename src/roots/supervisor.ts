@@ -59,7 +59,7 @@ export async function runSupervisor(
   processes: Processes,
   watchParent: boolean,
 ): Promise<number> {
-  const settings = resolveMemory(loaded.settings, nodesHere(), processes.count);
+  const settings = resolveMemory(loaded.settings, { servers: nodesHere(), processes: processes.count });
   const problems = checkProcesses(settings, Math.max(...processes.numbers));
   for (const problem of problems) process.stderr.write(`quorate: ${problem}\n`);
   if (problems.length > 0) return EXIT_CODES.usage;

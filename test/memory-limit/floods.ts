@@ -5,6 +5,7 @@ import net from 'node:net';
 import tls from 'node:tls';
 
 import type { Ports } from '../../chaos/processes/process-cluster.js';
+import { must } from '../../src/foundation/base/index.js';
 import {
   FrameFlag,
   FrameType,
@@ -14,7 +15,6 @@ import {
   PREFACE,
 } from '../support/clients/raw-http2.js';
 import { pace } from '../support/real-time.mjs';
-import { must } from '../../src/foundation/base/index.js';
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -102,7 +102,10 @@ export class Clients {
 
 /** Also resolves if the node closes the connection. */
 function firstReply(socket: net.Socket, request: Buffer): Promise<unknown> {
-  return new Promise((resolve) => socket.once('data', resolve).once('close', resolve).write(request));
+  return new Promise((resolve) => {
+    const end = (): void => resolve(socket.off('data', end).off('close', end));
+    socket.on('data', end).on('close', end).write(request);
+  });
 }
 
 /** `scale` multiplies the number of clients. */

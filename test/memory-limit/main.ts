@@ -21,6 +21,7 @@ const SETUPS: Readonly<Record<string, Setup>> = {
     countsSockets: false,
     floods: ['readers', 'writers', 'unfinished-writers', 'largest-commands', 'used-connections', 'idle'],
   },
+  middling: { limitMib: 896, floods: ['scripts', 'scripts-and-clients'] },
   large: {
     limitMib: 1024,
     floods: [

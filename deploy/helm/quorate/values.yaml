@@ -63,7 +63,7 @@ auth:
 # Kubernetes replaces $(POD_NAME), $(HOST_NAME) and $(ZONE) in their values, and $$ with $.
 settings: {}
 
-# A node uses about one core, and by default uses up to half of its memory limit for data.
+# A node uses about one core, and by default uses up to two thirds of its memory limit for data.
 resources:
   requests: { cpu: '1', memory: 2Gi }
   limits: { memory: 2Gi }

@@ -175,10 +175,10 @@ function powerBelow(value: number): number {
 /** What a process needs regardless of its data. */
 const PROCESS_BYTES = 256 * MIB;
 /**
- * The memory that scripts may need. One script may allocate 256 MiB on every replica, and the cache of compiled scripts
- * holds 64 MiB.
+ * What scripts add to `PROCESS_BYTES`. One script may allocate 256 MiB on every replica, and the cache of compiled
+ * scripts holds 64 MiB. The rest of that comes from the room for garbage, which a script collects when memory is short.
  */
-const SCRIPTS_BYTES = 320 * MIB;
+const SCRIPTS_BYTES = 192 * MIB;
 const AVAILABLE_BYTES_MIN = 320 * MIB;
 /** What a request may use on a node that has nothing beyond `PROCESS_BYTES` and its data. */
 const WORK_BYTES_MIN = 32 * MIB;
@@ -197,12 +197,15 @@ type Storage = NodeSettings['storage'];
  * machine's memory that the default uses. While a replica or a backup catches up, an in-memory node also holds up to
  * 1.5 times its shards' budgets, which are 7/8 of `memory.max`, in checkpoints and log entries.
  */
-const BY_STORAGE = { disk: { factor: 1.15, share: 1 / 2 }, memory: { factor: 2.5, share: 1 / 4 } } as const;
+const BY_STORAGE = { disk: { factor: 1.15, share: 2 / 3 }, memory: { factor: 2.5, share: 1 / 4 } } as const;
+/** The largest share if the rest is needed: for the scripts of a small node, or for an embedded node's application. */
+const MODEST_SHARE = 1 / 2;
 
 /** The value of `memory.max: auto`. It never decreases as the available memory grows. */
-export function defaultMemoryMax(storage: Storage, availableBytes: number): number {
+export function defaultMemoryMax(storage: Storage, availableBytes: number, isEmbedded = false): number {
+  const isModest = isEmbedded || availableBytes < AVAILABLE_BYTES_FOR_SCRIPTS;
   const bytes = Math.min(
-    availableBytes * BY_STORAGE[storage].share,
+    availableBytes * Math.min(BY_STORAGE[storage].share, isModest ? MODEST_SHARE : 1),
     fittingBytes(storage, availableBytes),
     fittingBytes(storage, Math.max(availableBytes, AVAILABLE_BYTES_FOR_SCRIPTS) - SCRIPTS_BYTES),
   );
@@ -227,7 +230,9 @@ export function workMemoryRoom({ storage, memory }: NodeSettings, availableBytes
 export function availableBytesFor({ storage, memory }: NodeSettings, workBytes: number): number {
   const scale = workBytes / DEFAULT_WORK_LIMITS.requestMemoryBytesMax;
   const max = memory.max === 'auto' ? 0 : memory.max;
-  const bytes = max * BY_STORAGE[storage].factor + PROCESS_BYTES + scale * SCRIPTS_BYTES;
+  const extraBytes = workBytes - DEFAULT_WORK_LIMITS.requestMemoryBytesMax;
+  const scriptsBytes = extraBytes > 0 ? SCRIPTS_BYTES + extraBytes : scale * SCRIPTS_BYTES;
+  const bytes = max * BY_STORAGE[storage].factor + PROCESS_BYTES + scriptsBytes;
   return MIB * Math.ceil(Math.max(bytes, Math.max(1, scale) * AVAILABLE_BYTES_FOR_SCRIPTS) / MIB);
 }
 

@@ -234,7 +234,7 @@ export const SETTINGS: Readonly<Record<SettingName, SettingDescription>> = {
   'memory.max': isCommon(
     'text',
     'SIZE',
-    "memory for data on this node, shared by all its processes, such as 512mb or 2gb; 0 means no limit (default: up to half of the machine's memory, or a quarter with --storage memory)",
+    "memory for data on this node, shared by all its processes, such as 512mb or 2gb; 0 means no limit (default: up to two thirds of the machine's memory, or a quarter with --storage memory)",
   ),
   'memory.maxItems': isCommon('integer', 'COUNT', 'maximum number of items on this node; 0 means no limit'),
   rule: isCommon(

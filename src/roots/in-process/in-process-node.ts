@@ -90,7 +90,7 @@ export class InProcessNode {
     { clock, log, joinToken, privacy, changePorts, onClusterLost }: InProcessNodeDeps,
   ) {
     const { life } = this;
-    const settings = (this.settings = copySettings(resolveMemory(loaded.settings, 1)));
+    const settings = (this.settings = copySettings(resolveMemory(loaded.settings, { isEmbedded: true })));
     const logger = (this.logger = loggerOver(log, settings.logLevel, {}));
     const certificates = loadNodeCertificates(settings, clock.wallMs);
     for (const warning of loaded.warnings) logger.warn('settings', { warning });

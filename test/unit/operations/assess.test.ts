@@ -68,7 +68,7 @@ it('machines grow before nodes are added', () => {
   const sizes = [0, 4, 100].map((data) => sizingOf(data * GIB, 32 * GIB));
   expect(sizes.map(({ nodes, machineBytes }) => `${nodes} x ${machineBytes / GIB}`)).toEqual([
     '3 x 1',
-    '3 x 12',
-    '29 x 32',
+    '3 x 9',
+    '22 x 31',
   ]);
 });

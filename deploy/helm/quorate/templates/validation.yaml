@@ -47,7 +47,7 @@
 {{- end }}
 
 {{- if not (or (dig "limits" "memory" "" (.resources | default dict)) (hasKey .settings "memory.max")) }}
-{{- fail "without a memory limit, a node would use half of its host's memory; set resources.limits.memory" }}
+{{- fail "without a memory limit, a node would use two thirds of its host's memory; set resources.limits.memory" }}
 {{- end }}
 {{- range $value, $resources := dict "resources" .resources "jobResources" .jobResources "backup.resources" .backup.resources }}
 {{- range $kind := list "requests" "limits" }}

@@ -1,7 +1,6 @@
 /** A node fits in the memory of its machine or container, or reports that it doesn't. */
 import { expect, it } from 'vitest';
 
-import { WORK_LIMITS } from '../../../../src/shard/compute/work-budget.js';
 import {
   checkMemory,
   defaultMemoryMax,
@@ -16,8 +15,14 @@ function check(availableMib: number, max = 'auto', processes = 1): ReturnType<ty
 }
 
 it('has the default limits that the documentation lists', () => {
-  const limits = [320, 512, 1024, 2048].map((mib) => Math.floor(defaultMemoryMax('disk', mib * MIB) / MIB));
-  expect(limits).toEqual([55, 222, 389, 1024]);
+  const limits = [320, 512, 768, 1024, 2048].map((mib) =>
+    Math.floor(defaultMemoryMax('disk', mib * MIB) / MIB),
+  );
+  expect(limits).toEqual([55, 222, 384, 500, 1365]);
+});
+
+it('leaves at least half of the memory to the application of an embedded node', () => {
+  expect(defaultMemoryMax('disk', 4096 * MIB, true)).toBe(2048 * MIB);
 });
 
 it.each([
@@ -29,7 +34,7 @@ it.each([
     let before = 0;
     for (let mib = 320; mib <= 4096; mib += 16) {
       const max = defaultMemoryMax(storage, mib * MIB);
-      const scriptBytes = mib < 1024 ? 0 : WORK_LIMITS.requestMemoryBytesMax + 64 * MIB;
+      const scriptBytes = mib < 1024 ? 0 : 192 * MIB;
       expect(max * factor + 256 * MIB + scriptBytes).toBeLessThanOrEqual(mib * MIB);
       expect(max).toBeGreaterThanOrEqual(before);
       before = max;
@@ -40,7 +45,7 @@ it.each([
 it('has the room for a request that the documentation lists, which is 256 MiB from 1 GiB on', () => {
   const roomMib = (mib: number, max = 'auto'): number =>
     workMemoryRoom(nodeSettingsSchema.parse({ memory: { max } }), mib * MIB) / MIB;
-  expect([320, 512, 768, 1024, 2048].map((mib) => roomMib(mib))).toEqual([32, 32, 81, 256, 256]);
+  expect([320, 512, 768, 1024, 2048].map((mib) => roomMib(mib))).toEqual([32, 32, 114, 256, 256]);
   expect([roomMib(512, '32mb'), roomMib(512, '0'), roomMib(1024, '1gb')]).toEqual([128, 32, 256]);
 });
 
