@@ -39,7 +39,7 @@ test('finding small_nodes: the default follows the smallest member, until that o
   const world = await DoctorWorld.settled(1, 1);
   const [first, second] = world.three;
   restartWith(world, first, 768);
-  untilLimit(world, 81);
+  untilLimit(world, 114);
   restartWith(world, second, 320);
   untilLimit(world, 32);
   expect((await world.find('small_nodes')).what).toMatch(new RegExp(`^node ${second.nodeId}: .* 32`));
@@ -51,7 +51,7 @@ test('finding small_nodes: the default follows the smallest member, until that o
   expect(world.number('EXISTS', 'count')).toBe(0);
 
   restartWith(world, second, 1024);
-  untilLimit(world, 81);
+  untilLimit(world, 114);
   restartWith(world, first, 1024);
   untilLimit(world, 256);
   expect(world.number(...WRITE)).toBe(1);
