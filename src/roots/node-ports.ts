@@ -39,6 +39,8 @@ import {
   SocketAuthenticator,
   type RequestLog,
 } from '../adapters/index.js';
+import { decompressNatively } from '../adapters/sdk/index.js';
+import { setFasterDecoder } from '../foundation/base/compression/index.js';
 import type { ClosableControlClient, NodeTls } from '../adapters/index.js';
 import { TOO_MANY_CLIENTS } from '../server/api/index.js';
 import { ClientMemory, countLimitHit, InputBudget } from '../foundation/base/index.js';
@@ -138,6 +140,7 @@ export function createAuthenticator(
 
 export function createNodePorts(settings: NodeSettings, deps: NodePortsDeps): RealNodePorts {
   const { clock, timers, logger, fatal, metrics, renderMetrics, tls } = deps;
+  setFasterDecoder(decompressNatively);
   const plan = memoryPlan(settings.memory.max);
   const isInMemory = settings.storage === 'memory';
   const { tracing } = settings;

@@ -170,7 +170,7 @@ async function isUnprivileged(containers: Containers): Promise<void> {
 async function hasAllParts(containers: Containers): Promise<void> {
   assert.equal(await containers.exec('n2', 'quorate', 'get', 'last'), 'n3');
   // Without the first package, a node would silently keep more memory.
-  const imports = `require('koffi'); require('@aws-sdk/client-s3'); import('./dist/chaos/harness.js')`;
+  const imports = `require('koffi'); require('lz4-napi'); require('@aws-sdk/client-s3'); import('./dist/chaos/harness.js')`;
   await containers.exec('n1', 'node', '-e', imports);
   const page = await (await fetch('http://127.0.0.1:7700/')).text();
   const [, script = 'missing'] = /<script [^>]*src="([^"]+)"/.exec(page) ?? [];

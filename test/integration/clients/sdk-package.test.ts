@@ -7,6 +7,7 @@ import { spawn } from 'node:child_process';
 import {
   cpSync,
   existsSync,
+  globSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -128,7 +129,7 @@ function link(project: string, name: string): void {
 async function packInFreshClone(): Promise<{ client: string; server: string }> {
   const clone = path.join(directory, 'clone');
   for (const file of [
-    ...manifestOf('.').files.filter((name) => !/^(dist\/|deploy\/|!)/.test(name)),
+    ...globSync(manifestOf('.').files.filter((name) => !/^(dist\/|deploy\/|!)/.test(name))),
     ...[
       'src',
       'console',

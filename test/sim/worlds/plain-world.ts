@@ -74,7 +74,7 @@ export class PlainWorld {
         inflightBytesMax: 64 << 20,
         print: null,
         sync: options.sync ?? true,
-        compressedBytesMin: options.compressedBytesMin,
+        compressedBytesMin: options.compressedBytesMin ?? 0,
         feed: options.feed,
         moreListeners: options.moreListeners,
         ...(options.reads === undefined ? null : { reads: options.reads }),

@@ -51,11 +51,22 @@ function looksRandom(plain: Uint8Array): boolean {
   return valueCount >= RANDOM_VALUES_MIN;
 }
 
+/** Fills `plain` and returns true, but only if the block is valid and holds exactly that many bytes. */
+export type FasterDecoder = (block: Uint8Array, plain: Uint8Array) => boolean;
+
+let fasterDecoder: FasterDecoder | null = null;
+
+/** It applies to the whole process. No result depends on it, because lz4js gets every block that it rejects. */
+export function setFasterDecoder(decoder: FasterDecoder | null): void {
+  fasterDecoder = decoder;
+}
+
 /**
- * Fills `plain` from a block that was checked when it entered the cluster. Any other block gives the same wrong bytes
+ * Fills `plain` from a string's block that was checked when it entered the cluster. Any other block gives the same wrong bytes
  * on every node, which include nothing that `plain` held before.
  */
 export function decompressTrustedBlock(block: Uint8Array, plain: Uint8Array): void {
+  if (fasterDecoder?.(block, plain) === true) return;
   lz4js.decompressBlock(block, plain.fill(0), 0, block.length, 0);
 }
 

@@ -1,5 +1,6 @@
 import { uncompressSync } from 'lz4-napi';
 import { expect, test } from 'vitest';
+import { decompressNatively } from '../../../../src/adapters/sdk/index.js';
 import { concatBytes, encodeUtf8, Prng, RESULT_MARK } from '../../../../src/foundation/base/index.js';
 import {
   BLOCK_BYTES,
@@ -13,11 +14,22 @@ import {
   isValidBlockAt,
   mayCompress,
   plainLengthAt,
+  setFasterDecoder,
 } from '../../../../src/foundation/base/compression/index.js';
 import { compressedOf, pageOf, randomBytesOf } from '../../../support/compressed-strings.js';
 import { IS_LONG } from '../../../support/runner/run-length.js';
 
 const indexesOf = (stored: Uint8Array) => [...Array(blockCountOf(plainLengthAt(stored, 0))).keys()];
+
+/** Decodes as a process does that has lz4-napi. */
+function fasterPlainOf(stored: Uint8Array): Uint8Array {
+  setFasterDecoder(decompressNatively);
+  try {
+    return decompressInto(new Uint8Array(plainLengthAt(stored, 0)).fill(3), stored, 0);
+  } finally {
+    setFasterDecoder(null);
+  }
+}
 
 /** Decodes with another implementation of LZ4. */
 function nativePlainOf(stored: Uint8Array): Uint8Array {
@@ -43,9 +55,20 @@ test.each([1, 13, 1024, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 5 * BLOCK
       expect(indexesOf(stored).every((index) => isValidBlockAt(stored, 0, index))).toBe(true);
       expect(decompressInto(new Uint8Array(length).fill(7), stored, 0)).toEqual(plain);
       expect(nativePlainOf(stored)).toEqual(plain);
+      expect(fasterPlainOf(stored)).toEqual(plain);
     }
   },
 );
+
+test('lz4-napi takes a valid block, but none that is cut off or has another length', () => {
+  const page = pageOf(new Prng(3), 5000);
+  const block = blockAt(compressedOf(page)!, 0, 0);
+  const plain = new Uint8Array(page.length);
+  expect(decompressNatively(block, plain)).toBe(true);
+  expect(plain).toEqual(page);
+  expect(decompressNatively(block.subarray(0, -1), plain)).toBe(false);
+  for (const length of [4999, 5001]) expect(decompressNatively(block, new Uint8Array(length))).toBe(false);
+});
 
 test('only large strings that shrink are compressed', () => {
   const prng = new Prng(1);
@@ -80,13 +103,14 @@ test('a damaged string is rejected or decodes like in the other decoder, and nev
       counts.shape++;
       continue;
     }
-    const [first, second] = [1, 2].map((old) =>
-      decompressInto(new Uint8Array(plainLengthAt(stored, 0)).fill(old), stored, 0),
-    );
-    expect(first).toEqual(second);
+    const decodeOver = (old: number) =>
+      decompressInto(new Uint8Array(plainLengthAt(stored, 0)).fill(old), stored, 0);
+    const first = decodeOver(1);
+    expect(Buffer.compare(first, decodeOver(2))).toBe(0);
+    expect(Buffer.compare(first, fasterPlainOf(stored))).toBe(0);
     const isValid = indexesOf(stored).every((index) => isValidBlockAt(stored, 0, index));
     counts[isValid ? 'valid' : 'block']++;
-    if (isValid) expect(nativePlainOf(stored)).toEqual(first);
+    if (isValid) expect(Buffer.compare(nativePlainOf(stored), first)).toBe(0);
   }
   expect(Math.min(...Object.values(counts))).toBeGreaterThan(100);
 });
