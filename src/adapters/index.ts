@@ -76,3 +76,4 @@ export { generateMachineId, ProcessDirectories } from './supervisor/process-dire
 export { createOtlpExporter } from './telemetry/otlp-exporter.js';
 export { createTracer } from './telemetry/tracer.js';
 export { withFreePorts } from './tcp/free-ports.js';
+export { decompressNatively } from './native-lz4.js';

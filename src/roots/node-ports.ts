@@ -20,6 +20,7 @@ import {
   createTcpPeers,
   createTcpStreams,
   createTracer,
+  decompressNatively,
   encryptionOf,
   levelColdDisks,
   levelLog,
@@ -39,7 +40,6 @@ import {
   SocketAuthenticator,
   type RequestLog,
 } from '../adapters/index.js';
-import { decompressNatively } from '../adapters/sdk/index.js';
 import { setFasterDecoder } from '../foundation/base/compression/index.js';
 import type { ClosableControlClient, NodeTls } from '../adapters/index.js';
 import { TOO_MANY_CLIENTS } from '../server/api/index.js';

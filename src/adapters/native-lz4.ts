@@ -1,5 +1,5 @@
 /** Decompresses with the optional package lz4-napi, which is several times as fast as lz4js (docs/design/data.md#compressed-strings). */
-import { BLOCK_BYTES } from '../../foundation/base/compression/index.js';
+import { BLOCK_BYTES } from '../foundation/base/compression/index.js';
 
 interface NativeLz4 {
   /** The block is preceded by its plain length. Throws if it is malformed. */
