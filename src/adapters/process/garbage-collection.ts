@@ -66,9 +66,11 @@ export function collectGarbageNow(): void {
   trimNativeHeap();
 }
 
-const RESIDENT_CHECK_MS = 200;
+const RESIDENT_CHECK_MS = 50;
 /** The rest of the bound is for what a process allocates before a collection has finished. */
 const NEAR_BOUND_RATIO = 3 / 4;
+/** On a busy machine, a process may allocate this much before a marking has finished. */
+const AT_BOUND_BYTES = 48 * 1024 * 1024;
 const RESIDENT_GROWTH_BYTES = 16 * 1024 * 1024;
 /** A marking has normally finished after this time. */
 const MARKING_MS = 1000;
@@ -80,12 +82,13 @@ export class ResidentGrowth {
 
   constructor(private readonly boundBytes: number) {}
 
-  isDue(residentBytes: number): boolean {
+  /** `gradually` lets the process run on meanwhile, and `atOnce` blocks it. */
+  dueRelease(residentBytes: number): 'gradually' | 'atOnce' | null {
     this.leastBytes = Math.min(this.leastBytes, residentBytes);
     const hasGrown = residentBytes - this.leastBytes >= RESIDENT_GROWTH_BYTES;
-    if (!hasGrown || residentBytes < NEAR_BOUND_RATIO * this.boundBytes) return false;
+    if (!hasGrown || residentBytes < NEAR_BOUND_RATIO * this.boundBytes) return null;
     this.leastBytes = residentBytes;
-    return true;
+    return residentBytes < this.boundBytes - AT_BOUND_BYTES ? 'gradually' : 'atOnce';
   }
 }
 
@@ -96,8 +99,10 @@ export class ResidentGrowth {
 export function releaseNearBound(boundBytes: number): void {
   const growth = new ResidentGrowth(boundBytes);
   sampleWhileBusy(RESIDENT_CHECK_MS, () => {
-    if (!growth.isDue(process.memoryUsage.rss())) return;
+    const release = growth.dueRelease(process.memoryUsage.rss());
+    if (release === null) return;
     keepThreadHeapsSmall();
+    if (release === 'atOnce') return collectGarbageNow();
     trimNativeHeap();
     triggerMarking();
     // The buffers that the marking frees go to the C library.
