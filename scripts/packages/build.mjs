@@ -103,7 +103,6 @@ async function bundle(entries, directory, format, { plugins, external }) {
     platform: 'node',
     format,
     target: 'node26',
-    define: format === 'cjs' ? { 'import.meta.url': '__filename' } : {},
     plugins: [sharedEntries(entries, format), ...plugins],
     legalComments: 'none', // full licenses are in a separate file
     ...COMPACT,

@@ -7,7 +7,6 @@ import {
   createClientCredentials,
   createGrpcClientTransport,
   createSystemEntropy,
-  decompressNatively,
   loadTracer,
   systemClock,
   systemTimers,
@@ -15,7 +14,6 @@ import {
 } from '../adapters/sdk/index.js';
 import { readClientName, readLoginOptions, readTlsOptions } from '../client/index.js';
 import type { ClientPorts, ConnectOptions } from '../client/index.js';
-import { setFasterDecoder } from '../foundation/base/compression/index.js';
 
 /**
  * Creates the ports. Rejects with INVALID_ARGUMENT if an option is invalid. Whenever `currentPassword` returns a password,
@@ -27,7 +25,6 @@ export async function createSdkPorts(
 ): Promise<ClientPorts> {
   const tls = readTlsOptions(options?.tls);
   const given = authorizationOf(readLoginOptions(options));
-  setFasterDecoder(decompressNatively);
   return {
     tracer: options?.tracing === true ? await loadTracer() : null,
     formats: valueFormats,

@@ -3,6 +3,5 @@ export { createSystemEntropy, systemClock, systemTimers } from '../system.js';
 export { createGrpcClientTransport } from '../grpc/client-transport.js';
 export { createClientCredentials } from '../tls/client-tls.js';
 export { authorizationOf } from '../grpc/channels.js';
-export { decompressNatively } from '../native-lz4.js';
 export { loadTracer } from './open-telemetry.js';
 export { valueFormats } from './value-formats.js';

@@ -13,8 +13,6 @@ import {
   untilReady,
   type ServerNode,
 } from '../../../chaos/processes/process-cluster.js';
-import { decompressNatively } from '../../../src/adapters/sdk/index.js';
-import { setFasterDecoder } from '../../../src/foundation/base/compression/index.js';
 import { BUFFERS, encodeUtf8 } from '../../../src/foundation/base/index.js';
 import {
   CacheExpiryKind,
@@ -142,16 +140,7 @@ describe('the SDK', () => {
     expect(copied / count).toBeLessThan(2 + MARGIN);
   });
 
-  test('copies a compressed value once if lz4-napi expands it', async () => {
-    await cache.set('zeros', new Uint8Array(VALUE.length), { as: 'bytes' });
-    // The count leaves out the library's own result, which is freed without a collection.
-    await expectCosts(() => cache.get('zeros', { as: 'bytes' }), 1, 1);
-    await expectCosts(() => cache.get('zeros', { as: 'string' }), 0, 1);
-  });
-
-  test("otherwise expands it into the caller's buffer, or decodes it from a pooled one", async () => {
-    setFasterDecoder(null);
-    onTestFinished(() => setFasterDecoder(decompressNatively));
+  test("expands a compressed value into the caller's buffer, or decodes it from a pooled one", async () => {
     const zeros = new Uint8Array(VALUE.length);
     await expectCosts(() => cache.set('zeros', zeros, { as: 'bytes' }), 1, 0);
     await expectCosts(() => cache.get('zeros', { as: 'bytes' }), 1, 0);

@@ -7,7 +7,7 @@ const SDK_FILES = [
   /^src\/roots\/sdk(-ports)?\.ts$/,
   /^src\/(foundation\/(base|ports|topology)|client)\//,
   /^src\/foundation\/cache-codec\//,
-  /^src\/adapters\/(sdk\/.*|native-lz4|system|tcp\/(address|buffers))\.ts$/,
+  /^src\/adapters\/(sdk\/.*|system|tcp\/(address|buffers))\.ts$/,
   /^src\/adapters\/grpc\/(channels|client-(internals|messages|transport)|message-output|open-channel)\.ts$/,
   /^src\/adapters\/(dns\/.*|platform\/(operating-system|resolver-files))\.ts$/,
   /^src\/adapters\/tls\/(certificate.*|client-tls)\.ts$/,

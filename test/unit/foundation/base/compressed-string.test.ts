@@ -1,6 +1,6 @@
 import { uncompressSync } from 'lz4-napi';
 import { expect, test } from 'vitest';
-import { decompressNatively } from '../../../../src/adapters/sdk/index.js';
+import { decompressNatively } from '../../../../src/adapters/native-lz4.js';
 import { concatBytes, encodeUtf8, Prng, RESULT_MARK } from '../../../../src/foundation/base/index.js';
 import {
   BLOCK_BYTES,
