@@ -17,7 +17,7 @@
  *
  * Invariants:
  * - Turns don't nest, and at most one log write is in flight.
- * - A turn stops proposing once it has reached `PROPOSED_BYTES_MAX`. Once it has spent `APPLY_MS_MAX` applying entries,
+ * - A turn stops proposing once it has reached `PROPOSED_BYTES_MAX`. Once it has spent its `ApplyBudget`,
  *   it applies at most one more entry per replica. The rest waits for the next turn.
  * - Only dirty replicas are visited, and quiesced replicas aren't ticked.
  * - While nothing needs ticks, one *long tick* stands for several (docs/design/requests.md#idle-nodes).
@@ -34,6 +34,7 @@ import type { Replica, SnapshotTraffic } from '../group/index.js';
 import type { CancelTimer, Clock, Timers } from '../../foundation/ports/index.js';
 import type { Message } from '../raft/index.js';
 import type { LogStore } from '../storage/index.js';
+import { ApplyBudget } from './apply-budget.js';
 import type { ClockWatch } from './clock-watch.js';
 import type { DiskStall } from './disk-health.js';
 import type { LeaderTransfers } from './leader-transfers.js';
@@ -43,7 +44,6 @@ import type { MessageInbox, Outbox } from './raft-messages.js';
 import type { SnapshotTransfers } from './snapshot-transfers.js';
 
 const PROPOSED_BYTES_MAX = 1024 * 1024;
-const APPLY_MS_MAX = 8;
 const SHORT_TURN_MS = 0.5;
 /** Once this many turns in a row had a single request, requests stop waiting for others to share their turn. */
 const LONE_TURNS_MIN = 8;
@@ -78,6 +78,7 @@ export class TurnLoop {
   /** Replicas whose commands are waiting, because a log write is in flight or the turn reached its proposal limit. */
   private blocked: Replica[] = [];
   private turnEndCallbacks: readonly (() => void)[] = NO_ITEMS;
+  private readonly applyBudget = new ApplyBudget();
   private isScheduled = false;
   /** A turn is running, or is about to. */
   private isRunning = false;
@@ -337,7 +338,8 @@ export class TurnLoop {
   private applyCommitted(visited: readonly Replica[]): void {
     if (visited.length === 0) return;
     const { clock, store } = this.deps;
-    const untilMs = clock.monoMs() + APPLY_MS_MAX;
+    const untilMs = this.applyBudget.begin(clock.monoMs());
+    let hasBacklog = false;
     let hasAppliedLarge = false;
     for (const replica of visited) {
       // Each replica applies at least one entry even if time has run out. The exception is a large entry: it waits for
@@ -350,7 +352,9 @@ export class TurnLoop {
       // free to handle them.
       const hasCommands = replica.hasOpenReads || (replica.hasClientWork && !store.writing);
       if (hasMore || hasCommands) this.markDirty(replica);
+      hasBacklog ||= hasMore;
     }
+    this.applyBudget.end(hasBacklog ? clock.monoMs() : null);
   }
 
   // ---- the next turn -------------------------------------------------------------------------------------------
