@@ -273,9 +273,10 @@ export class Generations {
 
   /**
    * Returns the generation whose runs should be relocated: the emptiest closed generation, if the closed generations
-   * are less than half full on average. A recently closed generation isn't counted (`RELOCATION_DELAY_MS`). If there is
-   * nothing to relocate, returns null, or `later` if a recently closed generation still has to be considered. Retired
-   * generations come first.
+   * are more than twice as large as all live entries. The entries of newer generations count too, because a busy log's
+   * oldest generation is often almost empty, just before the next checkpoint frees it. A recently closed generation is
+   * spared (`RELOCATION_DELAY_MS`). If there is nothing to relocate, returns null, or `later` if a recently closed
+   * generation still has to be considered. Retired generations come first.
    */
   findSparse(): Generation | 'later' | null {
     const retired = this.retired.find((each) => each.runs.size > 0 && !each.isDamaged);
@@ -286,7 +287,7 @@ export class Generations {
     const closed = [...this.all.values()].filter(
       (each) => each !== this.current && each !== recent && each.runs.size > 0 && !each.isDamaged,
     );
-    const liveBytes = closed.reduce((sum, each) => sum + each.liveBytes, 0);
+    const liveBytes = this.all.values().reduce((sum, each) => sum + each.liveBytes, 0);
     if (2 * liveBytes >= closed.length * this.deps.logSizes.generationBytes) return recent && 'later';
     return closed.reduce((a, b) => (b.liveBytes < a.liveBytes ? b : a));
   }

@@ -107,6 +107,30 @@ describe('log store', () => {
     expect(groupOf(again, 1).logBytes).toBe(log.logBytes(1));
   });
 
+  it("doesn't relocate the rest of a busy log's oldest generation, but does once the newer entries are gone", () => {
+    const world = new StorageWorld();
+    const log = makeNode(world, 2, 1500);
+    for (const from of [1501, 4501]) {
+      log.append(1, makeEntries(from, from + 2999));
+      world.flush(log);
+    }
+    const truncate = (group: number, index: number): void => {
+      log.saveCheckpoint(group, checkpoint(index));
+      log.truncatePrefix(group, index, 1);
+      world.flush(log);
+      world.drain();
+    };
+    const [oldest] = generationsOf(world);
+    truncate(1, 1490);
+    truncate(2, 1490);
+    expect(generationsOf(world)).toContain(oldest);
+    expect(world.counter('log_relocated_bytes_total')).toBe(0);
+    truncate(1, 7500);
+    world.drain();
+    expect(generationsOf(world)).not.toContain(oldest);
+    expect(world.counter('log_relocated_bytes_total')).toBeGreaterThan(0);
+  });
+
   it('hides a truncated prefix at once, and deletes a generation once nothing in it is needed', () => {
     const world = new StorageWorld();
     // Each batch is larger than a segment, and fills a generation.
