@@ -10,6 +10,11 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/compare.js'),
   },
   {
+    name: 'wide',
+    summary: 'every command family and SDK feature through each interface, compared with Redis, worst first',
+    load: () => import('./suites/wide.js'),
+  },
+  {
     name: 'targets',
     summary: 'only the rows that have a target, compared with the floor',
     load: () => import('./suites/targets.js'),
@@ -86,19 +91,9 @@ export const SUITES: readonly { name: string; summary: string; load(): Promise<S
     load: () => import('./suites/tier.js'),
   },
   {
-    name: 'proxy',
-    summary: 'latency and pipelined rate through the proxy, compared with a direct connection',
-    load: () => import('./suites/proxy.js'),
-  },
-  {
     name: 'split',
     summary: 'the pause and the latency of writes while a large shard splits, or a long list moves',
     load: () => import('./suites/split.js'),
-  },
-  {
-    name: 'import',
-    summary: 'the speed of import, export, and the first copy of follow',
-    load: () => import('./suites/import.js'),
   },
 ];
 
