@@ -173,22 +173,45 @@ export function countBits(bytes: Uint8Array, start: number, from: number, to: nu
   // The loops count whole bytes, so subtract the bits of the first and last byte that are outside the range.
   let count = -bitsOf((bytes[firstByte] as number) & ~(0xff >>> (from & 7)));
   count -= bitsOf((bytes[lastByte] as number) & (0x7f >>> (to & 7)));
-  let at = firstByte;
-  for (; at + 3 <= lastByte; at += 4) {
-    count += bitsOf(
-      ((bytes[at] as number) << 24) |
-        ((bytes[at + 1] as number) << 16) |
-        ((bytes[at + 2] as number) << 8) |
-        (bytes[at + 3] as number),
-    );
+  const view = new DataView(bytes.buffer, bytes.byteOffset + firstByte, lastByte + 1 - firstByte);
+  const blocksEnd = view.byteLength & -BLOCK_BYTES;
+  for (let at = firstByte + blocksEnd; at <= lastByte; at++) count += bitsOf(bytes[at] as number);
+  return count + bitsOfBlocks(view, blocksEnd);
+}
+
+const BLOCK_BYTES = 16;
+
+/**
+ * Adds the words up in each bit position, with carry-save adders (Harley and Seal). Only the carry of every fourth word
+ * then has to be counted.
+ */
+function bitsOfBlocks(view: DataView, end: number): number {
+  let ones = 0;
+  let twos = 0;
+  let fourCount = 0;
+  for (let at = 0; at < end; at += BLOCK_BYTES) {
+    const a = view.getInt32(at, true);
+    const b = view.getInt32(at + 4, true);
+    const c = view.getInt32(at + 8, true);
+    const d = view.getInt32(at + 12, true);
+    const firstCarry = carryOf(ones, a, b);
+    ones ^= a ^ b;
+    const secondCarry = carryOf(ones, c, d);
+    ones ^= c ^ d;
+    fourCount += bitsOf(carryOf(twos, firstCarry, secondCarry));
+    twos ^= firstCarry ^ secondCarry;
   }
-  for (; at <= lastByte; at++) count += bitsOf(bytes[at] as number);
-  return count;
+  return 4 * fourCount + 2 * bitsOf(twos) + bitsOf(ones);
+}
+
+/** The bits that are set in at least two of the words. */
+function carryOf(a: number, b: number, c: number): number {
+  return (a & b) | ((a ^ b) & c);
 }
 
 /** Number of set bits in a word of 32 bits. */
 function bitsOf(word: number): number {
-  const pairs = word - ((word >>> 1) & 0x55555555);
+  const pairs = (word - ((word >>> 1) & 0x55555555)) | 0;
   const fours = (pairs & 0x33333333) + ((pairs >>> 2) & 0x33333333);
   return Math.imul((fours + (fours >>> 4)) & 0x0f0f0f0f, 0x01010101) >>> 24;
 }

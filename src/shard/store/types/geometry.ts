@@ -44,10 +44,16 @@ function interleave(column: number, row: number): number {
 }
 
 function evenBitsOf(high: number, low: number): number {
-  let bits = 0;
-  for (let bit = 0; bit < 16; bit++)
-    bits |= ((((high >>> (2 * bit)) & 1) << 16) | ((low >>> (2 * bit)) & 1)) << bit;
-  return bits >>> 0;
+  return ((evenBitsOfWord(high) << 16) | evenBitsOfWord(low)) >>> 0;
+}
+
+/** Each step closes the gap in every pair of neighboring runs of bits. */
+function evenBitsOfWord(word: number): number {
+  let bits = word & 0x55555555;
+  bits = (bits | (bits >> 1)) & 0x33333333;
+  bits = (bits | (bits >> 2)) & 0x0f0f0f0f;
+  bits = (bits | (bits >> 4)) & 0x00ff00ff;
+  return (bits | (bits >> 8)) & 0xffff;
 }
 
 export function scoreOf({ longitude, latitude }: Point): number {
@@ -82,12 +88,16 @@ function metersAlongMeridian(a: Point, b: Point): number {
   return EARTH_RADIUS_METERS * radiansBetween(a.latitude, b.latitude);
 }
 
-/** The haversine formula. */
-export function metersBetween(a: Point, b: Point): number {
+function cosLatitudeOf({ latitude }: Point): number {
+  return cos(latitude * RADIANS_PER_DEGREE);
+}
+
+/** The haversine formula. A search computes `cosLatitudeOf(a)` only once. */
+export function metersBetween(a: Point, b: Point, cosLatitudeOfA = cosLatitudeOf(a)): number {
   if (a.longitude === b.longitude) return metersAlongMeridian(a, b);
   const north = sin(radiansBetween(a.latitude, b.latitude) / 2);
   const east = sin(radiansBetween(a.longitude, b.longitude) / 2);
-  const narrowing = cos(a.latitude * RADIANS_PER_DEGREE) * cos(b.latitude * RADIANS_PER_DEGREE);
+  const narrowing = cosLatitudeOfA * cosLatitudeOf(b);
   return 2 * EARTH_RADIUS_METERS * asin(Math.min(1, Math.sqrt(north * north + narrowing * east * east)));
 }
 
@@ -127,12 +137,13 @@ export function isInBounds({ west, east, south, north }: Bounds, { longitude, la
 }
 
 export function circleAround(center: Point, radiusMeters: number): Area {
+  const cosLatitude = cosLatitudeOf(center);
   return {
     center,
     bounds: boundsAround(center, radiusMeters, radiusMeters),
     steps: DISTANCE_STEPS,
     metersTo(point) {
-      const meters = metersBetween(center, point);
+      const meters = metersBetween(center, point, cosLatitude);
       return meters <= radiusMeters ? meters : -1;
     },
   };
@@ -140,6 +151,7 @@ export function circleAround(center: Point, radiusMeters: number): Area {
 
 /** The width is measured at each point's own latitude. */
 export function boxAround(center: Point, widthMeters: number, heightMeters: number): Area {
+  const cosLatitude = cosLatitudeOf(center);
   return {
     center,
     bounds: boundsAround(center, widthMeters / 2, heightMeters / 2),
@@ -148,7 +160,7 @@ export function boxAround(center: Point, widthMeters: number, heightMeters: numb
       const isInside =
         metersAlongMeridian(center, point) <= heightMeters / 2 &&
         metersBetween({ longitude: center.longitude, latitude: point.latitude }, point) <= widthMeters / 2;
-      return isInside ? metersBetween(center, point) : -1;
+      return isInside ? metersBetween(center, point, cosLatitude) : -1;
     },
   };
 }

@@ -57,6 +57,12 @@ function readGroup(dense: Uint8Array, at: number): number {
   return (dense[at] as number) | ((dense[at + 1] as number) << 8) | ((dense[at + 2] as number) << 16);
 }
 
+function writeGroup(dense: Uint8Array, at: number, group: number): void {
+  dense[at] = group;
+  dense[at + 1] = group >> 8;
+  dense[at + 2] = group >> 16;
+}
+
 export function registerOf(dense: Uint8Array, index: number): number {
   return (readGroup(dense, groupAt(index)) >> (6 * (index & 3))) & 63;
 }
@@ -66,11 +72,18 @@ function raise(dense: Uint8Array, index: number, value: number): boolean {
   const increase = value - registerOf(dense, index);
   if (increase <= 0) return false;
   const at = groupAt(index);
-  const group = readGroup(dense, at) + (increase << (6 * (index & 3)));
-  dense[at] = group;
-  dense[at + 1] = group >> 8;
-  dense[at + 2] = group >> 16;
+  writeGroup(dense, at, readGroup(dense, at) + (increase << (6 * (index & 3))));
   return true;
+}
+
+/** The first and third register of a group, and the bits just above them. */
+const PAIR = 0x3f03f;
+const ABOVE_PAIR = 0x40040;
+
+/** Takes the higher value in both registers of `PAIR`, without a jump, which the CPU would mispredict half of the time. */
+function higherPair(a: number, b: number): number {
+  const isAtLeast = (((a & PAIR) | ABOVE_PAIR) - (b & PAIR)) & ABOVE_PAIR;
+  return (b ^ ((a ^ b) & (isAtLeast - (isAtLeast >> 6)))) & PAIR;
 }
 
 /** Visits the runs of a sparse value. Returns false unless they cover the registers exactly. */
@@ -101,7 +114,11 @@ function raiseRun(dense: Uint8Array, index: number, length: number, value: numbe
 /** Makes `dense` the union of both. Returns false if `value` is corrupt. */
 export function mergeInto(dense: Uint8Array, value: Uint8Array): boolean {
   if (isSparse(value)) return forEachRun(value, dense, raiseRun);
-  for (let index = 0; index < REGISTER_COUNT; index++) raise(dense, index, registerOf(value, index));
+  for (let at = HEADER_BYTES; at < DENSE_BYTES; at += 3) {
+    const a = readGroup(dense, at);
+    const b = readGroup(value, at);
+    writeGroup(dense, at, higherPair(a, b) | (higherPair(a >> 6, b >> 6) << 6));
+  }
   return true;
 }
 
@@ -143,8 +160,12 @@ const histogram = new Int32Array(64);
 export function estimateOf(dense: Uint8Array): number {
   histogram.fill(0);
   for (let at = HEADER_BYTES; at < DENSE_BYTES; at += 3) {
-    for (let group = readGroup(dense, at); group !== 0; group >>= 6)
-      histogram[group & 63] = (histogram[group & 63] as number) + 1;
+    const group = readGroup(dense, at);
+    if (group === 0) continue;
+    (histogram[group & 63] as number)++;
+    (histogram[(group >> 6) & 63] as number)++;
+    (histogram[(group >> 12) & 63] as number)++;
+    (histogram[group >> 18] as number)++;
   }
   let zeros = REGISTER_COUNT;
   for (let value = 1; value < histogram.length; value++) zeros -= histogram[value] as number;

@@ -9,6 +9,7 @@ import {
   equalBytes,
   parseScore,
   printScore,
+  readU32,
   type ByteWriter,
   type Element,
 } from '../../../foundation/base/index.js';
@@ -32,9 +33,9 @@ function putScore(w: ByteWriter, score: number): void {
 }
 
 function readScore(bytes: Uint8Array, at: number): number {
-  const mask = (bytes[at] as number) < 128 ? 0xff : 0;
-  double.setUint8(0, (bytes[at] as number) ^ (mask | 0x80));
-  for (let i = 1; i < SCORE_BYTES; i++) double.setUint8(i, (bytes[at + i] as number) ^ mask);
+  const mask = (bytes[at] as number) < 128 ? -1 : 0;
+  double.setInt32(0, readU32(bytes, at) ^ (mask | 0x80000000));
+  double.setInt32(4, readU32(bytes, at + 4) ^ mask);
   return double.getFloat64(0);
 }
 
