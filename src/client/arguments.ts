@@ -2,7 +2,7 @@
  * Validates and parses the public API's arguments. An INVALID_ARGUMENT error names the argument, what was expected, and
  * what was passed.
  */
-import { LONE_SURROGATE, QuorateError } from '../foundation/base/index.js';
+import { QuorateError } from '../foundation/base/index.js';
 import { parseDurationMs } from '../foundation/base/units/index.js';
 
 export function invalidArgument(name: string, given: unknown, accepted: string): QuorateError {
@@ -85,7 +85,7 @@ const NAME_LENGTH_MAX = 256;
 
 /** Validates the name of a namespace, tag, codec or election candidate. */
 export function readName(what: string, name: unknown): string {
-  if (typeof name === 'string' && name !== '' && name.length <= NAME_LENGTH_MAX && !LONE_SURROGATE.test(name))
+  if (typeof name === 'string' && name !== '' && name.length <= NAME_LENGTH_MAX && name.isWellFormed())
     return name;
   throw invalidArgument(what, name, `a string of 1 to ${NAME_LENGTH_MAX} characters`);
 }

@@ -4,7 +4,7 @@
  * must not be kept after their call, or be handed to the application. A slab's bytes are never reused.
  */
 const SLAB_BYTES = 8 * 1024;
-const SHARED_BYTES_MAX = SLAB_BYTES / 8;
+export const SHARED_BYTES_MAX = SLAB_BYTES / 8;
 
 let slab = new ArrayBuffer(SLAB_BYTES);
 let usedBytes = 0;

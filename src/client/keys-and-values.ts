@@ -7,8 +7,8 @@ import {
   decodeExactUtf8,
   encodeUtf8,
   equalBytes,
+  fitsAsUtf8,
   isBytes,
-  LONE_SURROGATE,
   OWNER_DIGITS,
   OWNER_PREFIX,
   QuorateError,
@@ -18,7 +18,7 @@ import {
 } from '../foundation/base/index.js';
 import type { Entropy } from '../foundation/ports/index.js';
 import { invalidArgument } from './arguments.js';
-import { allocateForCall } from './call-bytes.js';
+import { allocateForCall, SHARED_BYTES_MAX } from './call-bytes.js';
 
 /** A string is encoded as UTF-8, and is rejected if it has an unpaired surrogate. A key has at most 65,535 bytes. */
 export type Key = string | Uint8Array;
@@ -54,9 +54,17 @@ export function encodeCallKey(key: unknown): Uint8Array {
   return isShort ? encodeShortText(key, allocateForCall(key.length), 'key') : encodeKey(key);
 }
 
+/** Like `encodeValue`, for bytes that only a pending call holds. ASCII text needs no buffer of its own. */
+export function encodeCallValue(value: string | Uint8Array): Uint8Array {
+  if (typeof value !== 'string') return value;
+  if (value.length > SHARED_BYTES_MAX) return encodeAnyText(value, 'value');
+  const bytes = allocateForCall(value.length);
+  return fitsAsUtf8(value, bytes) ? bytes : encodeAnyText(value, 'value');
+}
+
 /** Throws the same errors as `encodeKey`, but encodes the key only if it might be invalid. */
 export function checkKey(key: unknown, name: string): Key {
-  const isValid = typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX && !LONE_SURROGATE.test(key);
+  const isValid = typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX && key.isWellFormed();
   return isValid ? key : encodeKey(key, name);
 }
 
@@ -98,7 +106,7 @@ function encodeShortText(text: string, bytes: Uint8Array, name: string): Uint8Ar
 }
 
 function encodeAnyText(text: string, name: string): Uint8Array {
-  if (LONE_SURROGATE.test(text))
+  if (!text.isWellFormed())
     throw invalidArgument(name, text, "a string without unpaired surrogates, which UTF-8 can't represent");
   return encodeUtf8(text);
 }

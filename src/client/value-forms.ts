@@ -2,7 +2,7 @@
  * Converts values to stored bytes and back, by default or in the form that `as` selects
  * (docs/design/clients.md#values).
  */
-import { isBytes, LONE_SURROGATE, QuorateError } from '../foundation/base/index.js';
+import { isBytes, QuorateError } from '../foundation/base/index.js';
 import {
   decodeBareValue,
   encodeEnvelope,
@@ -109,7 +109,7 @@ export function encodeBare(value: unknown, form: ValueForm, name: string): Uint8
 
 /** The default encoding. Throws if the structured format doesn't support the value. */
 export function encodeByType(formats: ValueFormats, value: unknown): CodedValue {
-  if (typeof value === 'string' && !LONE_SURROGATE.test(value))
+  if (typeof value === 'string' && value.isWellFormed())
     return coded('string', encodeValue(value), parseStoredNumber(value) === undefined);
   const isNumeric = typeof value === 'number' || typeof value === 'bigint';
   if (isNumeric && Object.is(parseStoredNumber(String(value)), value))
@@ -168,7 +168,7 @@ export function unreadable(cause: unknown): QuorateError {
 }
 
 function isBareString(text: string): boolean {
-  return parseStoredNumber(text) === undefined && !LONE_SURROGATE.test(text);
+  return parseStoredNumber(text) === undefined && text.isWellFormed();
 }
 
 function coded(codec: string, payload: Uint8Array, mayOmitEnvelope: boolean): CodedValue {

@@ -11,22 +11,40 @@ export interface SharedDeadline extends CallOptions {
 }
 
 /** Returns options that give all steps of a call one deadline, starting now. Throws INVALID_ARGUMENT. */
-export function sharedDeadline(
-  { clock, runner, dispatcher }: ClientDeps,
-  options: CallOptions | undefined,
-): SharedDeadline {
-  const endsAt = clock.monoMs() + runner.timeoutOf(options);
-  const signal = readSignal(options?.signal);
-  const isDefault = runner.hasDefaultDeadline(options);
-  const { waitedMs } = dispatcher;
-  return {
-    get deadline() {
-      const extraMs = isDefault ? dispatcher.waitedMs - waitedMs : 0;
-      return Math.max(1, Math.floor(endsAt + extraMs - clock.monoMs()));
+export function sharedDeadline(deps: ClientDeps, options: CallOptions | undefined): SharedDeadline {
+  return new RunningDeadline(deps, options);
+}
+
+/**
+ * Its options are own properties, so spreading it takes a snapshot of them. All instances share one getter, because V8
+ * would give each object with a getter of its own a slow layout.
+ */
+class RunningDeadline implements SharedDeadline {
+  static readonly #DEADLINE: PropertyDescriptor = {
+    enumerable: true,
+    get(this: RunningDeadline): number {
+      const { clock, dispatcher } = this.#deps;
+      const extraMs = this[DEFAULT_DEADLINE] ? dispatcher.waitedMs - this.#waitedBeforeMs : 0;
+      return Math.max(1, Math.floor(this.#endsAt + extraMs - clock.monoMs()));
     },
-    ...(isDefault && { [DEFAULT_DEADLINE]: true }),
-    ...(signal !== null && { signal }),
   };
+
+  declare readonly deadline: number;
+  declare readonly signal?: AbortSource;
+  declare readonly [DEFAULT_DEADLINE]?: true;
+  readonly #deps: ClientDeps;
+  readonly #endsAt: number;
+  readonly #waitedBeforeMs: number;
+
+  constructor(deps: ClientDeps, options: CallOptions | undefined) {
+    const { clock, runner, dispatcher } = (this.#deps = deps);
+    this.#endsAt = clock.monoMs() + runner.timeoutOf(options);
+    this.#waitedBeforeMs = dispatcher.waitedMs;
+    const signal = readSignal(options?.signal);
+    Object.defineProperty(this, 'deadline', RunningDeadline.#DEADLINE);
+    if (runner.hasDefaultDeadline(options)) this[DEFAULT_DEADLINE] = true;
+    if (signal !== null) this.signal = signal;
+  }
 }
 
 /** Settles like `work`, unless the deadline passes or the signal fires first. `what` names the work in the error. */

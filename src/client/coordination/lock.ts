@@ -118,13 +118,13 @@ export async function runWhileHeld<T>(held: Lock, work: (lock: Lock) => T | Prom
     await held.release().catch(() => false);
     throw error;
   }
-  let cause: unknown =
-    held.signal.reason ??
-    new QuorateError('REJECTED', 'the lock is lost: its key was deleted or has expired');
+  // A lock that is held hasn't fired its signal, which is created only if someone asks for it.
+  let cause: unknown = held.isHeld ? undefined : held.signal.reason;
   try {
     // Only a successful release proves that we held the key the whole time.
-    if (held.signal.aborted) held.release().catch(() => false);
+    if (cause !== undefined) held.release().catch(() => false);
     else if (await held.release()) return result;
+    else cause = keyIsGone();
   } catch (error) {
     cause = error;
   }
@@ -162,7 +162,9 @@ async function acquire(
 export function lockOf(lease: Lease): Lock {
   return {
     token: lease.token,
-    signal: lease.signal,
+    get signal() {
+      return lease.signal;
+    },
     get isHeld() {
       return lease.isHeld;
     },
@@ -193,9 +195,10 @@ const RETRY_MS = 100;
 export class Lease {
   /** The key's version when we first saw that it was ours. Every later owner has a higher version. */
   token = 0;
-  private readonly controller = new AbortController();
-  readonly signal: PlatformSignal = this.controller.signal;
 
+  /** Set once the lease has ended. Most holders never look at `signal`, and an error or a signal costs more than a request. */
+  private whyEnded: (() => QuorateError) | null = null;
+  private controller: AbortController | null = null;
   private readonly owner: Uint8Array;
   private version = 0;
   /** The cluster that `version` belongs to. */
@@ -204,7 +207,8 @@ export class Lease {
   private heldUntil: MonoMs = 0;
   /** Until when `isHeld` is true. This comes before `heldUntil` if the machine may have been suspended. */
   private certainUntil: AgeMs = 0;
-  private renewal: Promise<void> = Promise.resolve();
+  /** The latest renewal, or null before the first. */
+  private renewal: Promise<void> | null = null;
   private stops: CancelTimer[] = [];
 
   constructor(
@@ -217,8 +221,18 @@ export class Lease {
     this.owner = drawLockValue(deps.entropy);
   }
 
+  get signal(): PlatformSignal {
+    const controller = (this.controller ??= new AbortController());
+    if (this.whyEnded !== null && !controller.signal.aborted) controller.abort(this.whyEnded());
+    return controller.signal;
+  }
+
+  private get hasEnded(): boolean {
+    return this.whyEnded !== null;
+  }
+
   get isHeld(): boolean {
-    return !this.signal.aborted && this.deps.ageClock.nowMs() < this.certainUntil;
+    return !this.hasEnded && this.deps.ageClock.nowMs() < this.certainUntil;
   }
 
   /**
@@ -278,9 +292,10 @@ export class Lease {
     write: () => Call<{ readonly applied: boolean }>,
   ): Promise<boolean> {
     const { deps } = this;
-    this.abort(new QuorateError('REJECTED', 'the lock was released'));
+    this.abort(() => new QuorateError('REJECTED', 'the lock was released'));
     const options = sharedDeadline(deps, given);
-    if (this.version !== 0) await beforeDeadline(deps, options, 'a renewal of the lock', this.renewal);
+    if (this.version !== 0 && this.renewal !== null)
+      await beforeDeadline(deps, options, 'a renewal of the lock', this.renewal);
     while (this.version !== 0 && this.clusterId === deps.dispatcher.routes.clusterId) {
       const { applied } = await deps.runner.run('release', options, write);
       // A renewal with an unknown outcome may have changed the key's version.
@@ -319,7 +334,7 @@ export class Lease {
     const found = await this.read(options);
     this.version = this.versionIfOurs(found);
     this.clusterId = this.deps.dispatcher.routes.clusterId;
-    if (this.version !== 0 && !this.signal.aborted)
+    if (this.version !== 0 && !this.hasEnded)
       this.holdFor(sentAt, Math.min(this.ttlMs, found?.ttlMs ?? Infinity));
     return found;
   }
@@ -328,19 +343,15 @@ export class Lease {
     const { clock, waits, events } = this.deps;
     // The client may have been closed since the read's reply arrived. Its timers and listeners would then never run, so
     // fire the signal now.
-    if (waits.isClosed) return this.abort(clientIsClosed());
+    if (waits.isClosed) return this.abort(clientIsClosed);
     this.heldUntil = from.monoMs + TRUSTED_RATIO * ttlMs;
     this.certainUntil = from.ageMs + TRUSTED_RATIO * ttlMs;
     const nowMs = clock.monoMs();
-    const expired = new QuorateError(
-      'DEADLINE_EXCEEDED',
-      'the lock is lost: it could not be renewed in time',
-    );
     this.stopTimers();
     this.stops = [
-      waits.after(this.heldUntil - nowMs, () => this.abort(expired)),
+      waits.after(this.heldUntil - nowMs, () => this.abort(notRenewed)),
       waits.after(from.monoMs + RENEW_RATIO * ttlMs - nowMs, () => void (this.renewal = this.renew())),
-      waits.onClose(() => this.abort(clientIsClosed())),
+      waits.onClose(() => this.abort(clientIsClosed)),
       events.on('resync', ({ shard }) => this.onResync(shard)),
     ];
   }
@@ -348,9 +359,9 @@ export class Lease {
   /** A recovered shard may have lost the key, so this checks it without waiting for the next renewal. */
   private onResync(shard: number | undefined): void {
     if (shard === undefined)
-      this.abort(new QuorateError('REJECTED', 'the lock is lost: the cluster was replaced'));
+      this.abort(() => new QuorateError('REJECTED', 'the lock is lost: the cluster was replaced'));
     else if (shard === this.deps.dispatcher.routes.shardOfKey(this.key))
-      this.renewal = this.renewal.then(() => (this.signal.aborted ? undefined : this.renew()));
+      this.renewal = Promise.resolve(this.renewal).then(() => (this.hasEnded ? undefined : this.renew()));
   }
 
   private async renew(): Promise<void> {
@@ -364,17 +375,18 @@ export class Lease {
         if (!QuorateError.is(error) || !isLackOfMemory(error.code)) throw error;
         return this.writeAndRead(untilLost(), this.touchCall(this.ttlMs));
       });
-      if (this.version === 0)
-        this.abort(new QuorateError('REJECTED', 'the lock is lost: its key was deleted or has expired'));
+      if (this.version === 0) this.abort(keyIsGone);
     } catch {
-      if (this.signal.aborted) return;
+      if (this.hasEnded) return;
       this.stops.push(waits.after(RETRY_MS, () => void (this.renewal = this.renew())));
     }
   }
 
-  private abort(reason: QuorateError): void {
+  private abort(why: () => QuorateError): void {
     this.stopTimers();
-    this.controller.abort(reason);
+    if (this.hasEnded) return;
+    this.whyEnded = why;
+    this.controller?.abort(why());
   }
 
   private stopTimers(): void {
@@ -385,6 +397,14 @@ export class Lease {
     const { owner } = this;
     return found !== null && equalBytes(found.value.subarray(0, owner.length), owner) ? found.version : 0;
   }
+}
+
+function keyIsGone(): QuorateError {
+  return new QuorateError('REJECTED', 'the lock is lost: its key was deleted or has expired');
+}
+
+function notRenewed(): QuorateError {
+  return new QuorateError('DEADLINE_EXCEEDED', 'the lock is lost: it could not be renewed in time');
 }
 
 function ignoreUnknownOutcome(error: unknown): void {

@@ -221,7 +221,7 @@ export function commandCall(key: Uint8Array, body: Uint8Array, isRead = false): 
 /** Copies the arguments once, into a buffer that has room for all of them. */
 function encodeCall(command: string, args: readonly Uint8Array[]): Uint8Array {
   const argsBytes = args.reduce((sum, { length }) => sum + FIELD_HEAD_BYTES_MAX + length, 0);
-  const w = new WireWriter(argsBytes + 3 * command.length + CALL_MARGIN_BYTES);
+  const w = WireWriter.withRoom(argsBytes + 3 * command.length + CALL_MARGIN_BYTES, null);
   CALL_OPERATION.writeFields(w, { command, args, acceptsParts: true });
   return w.view();
 }

@@ -35,7 +35,7 @@ import {
   type ReadOptions,
 } from '../client-options.js';
 import { errorOf, hasUnknownKeys, writeOperation } from '../connections/operation.js';
-import { encodeCallKey, encodeValue, hashTagOf, type Key } from '../keys-and-values.js';
+import { encodeCallKey, encodeCallValue, hashTagOf, type Key } from '../keys-and-values.js';
 import type { Applied, Entry, Written } from './key-client.js';
 
 export type ValueWithMeta<T> = Pick<Entry<T>, 'value' | 'version' | 'ttlMs'>;
@@ -97,7 +97,7 @@ export function setCall<T>(
   condition: CacheSetCondition = CacheSetCondition.none,
 ): Call<T> {
   const call = new Call(OperationKind.set, encodeCallKey(key), read);
-  call.value = encodeValue(value);
+  call.value = encodeCallValue(value);
   call.condition = condition;
   call.staysPlain = staysPlain(expiry);
   setExpiry(call, expiry);
@@ -112,7 +112,7 @@ export function compareAndSetCall(
 ): Call<Applied> {
   const call = new Call(OperationKind.compareAndSet, encodeCallKey(key), readApplied);
   call.expectedVersion = readVersion(version);
-  call.value = encodeValue(value);
+  call.value = encodeCallValue(value);
   call.staysPlain = staysPlain(expiry);
   setExpiry(call, expiry);
   return call;

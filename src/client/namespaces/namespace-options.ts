@@ -1,7 +1,6 @@
 /**
  * Validates the options of namespaces and their calls, and fills in defaults. Invalid options throw INVALID_ARGUMENT.
  */
-import { LONE_SURROGATE } from '../../foundation/base/index.js';
 import { CALL_OPTIONS, readSignal, type CallOptions } from '../client-options.js';
 import type { AbortSource } from '../calls/waits.js';
 import {
@@ -156,7 +155,7 @@ export function readPolicy(base: Policy, options: LoadOptions): Policy {
 }
 
 export function readKey(key: unknown): string {
-  if (typeof key === 'string' ? !LONE_SURROGATE.test(key) : Number.isFinite(key)) return String(key);
+  if (typeof key === 'string' ? key.isWellFormed() : Number.isFinite(key)) return String(key);
   throw invalidArgument('key', key, 'a well-formed string or a finite number');
 }
 

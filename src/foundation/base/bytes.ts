@@ -66,15 +66,19 @@ export class Slab {
 
   /** A copy of `source[start, end)`. */
   copy(source: Uint8Array, start = 0, end = source.length): Uint8Array {
-    const count = end - start;
-    if (count > SLAB_BYTES / 4) return copyBytes(source, start, end);
+    const copy = this.allocate(end - start);
+    copyInto(copy, 0, source, start, end);
+    return copy;
+  }
+
+  allocate(count: number): Uint8Array {
+    if (count > SLAB_BYTES / 4) return allocateBytes(count);
     if (this.usedBytes + count > this.bytes.length) {
       this.bytes = allocateBytes(SLAB_BYTES);
       this.usedBytes = 0;
     }
     const at = this.usedBytes;
     this.usedBytes += count;
-    copyInto(this.bytes, at, source, start, end);
     return this.bytes.subarray(at, at + count);
   }
 }

@@ -10,7 +10,7 @@ export * from './backoff.js';
 export * from './bounded-queue.js';
 export * from './buffer-pool.js';
 export * from './bytes.js';
-export { decodeExactUtf8, decodeUtf8, encodeUtf8, LONE_SURROGATE } from './utf8.js';
+export { decodeExactUtf8, decodeUtf8, encodeUtf8, fitsAsUtf8 } from './utf8.js';
 export * from './recent-texts.js';
 export * from './cluster-version.js';
 export * from './consistency.js';

@@ -8,16 +8,13 @@ declare const TextDecoder: new (
 ) => { decode(bytes: Uint8Array): string };
 declare const TextEncoder: new () => {
   encode(text: string): Uint8Array;
-  encodeInto(text: string, target: Uint8Array): { written: number };
+  encodeInto(text: string, target: Uint8Array): { read: number; written: number };
 };
 
 // Despite its name, `ignoreBOM` keeps the mark.
 const LOSSY_DECODER = new TextDecoder('utf-8', { fatal: false, ignoreBOM: true });
 const EXACT_DECODER = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const ENCODER = new TextEncoder();
-
-/** UTF-8 can't represent a lone surrogate, so two different strings that contain one could encode to the same bytes. */
-export const LONE_SURROGATE = /\p{Surrogate}/u;
 
 /**
  * Malformed sequences, which include overlong forms and surrogates, become U+FFFD. Use `decodeExactUtf8` unless the
@@ -40,7 +37,7 @@ function rangeOf(bytes: Uint8Array, start: number, end: number): Uint8Array {
   return start === 0 && end === bytes.length ? bytes : bytes.subarray(start, end);
 }
 
-/** A lone surrogate becomes U+FFFD, so check text from users with `LONE_SURROGATE` first. */
+/** A lone surrogate becomes U+FFFD, so two strings could get the same bytes. Check users' text with `isWellFormed` first. */
 export function encodeUtf8(text: string): Uint8Array {
   const bytes = ENCODER.encode(text);
   noteAllocation(bytes.length);
@@ -50,4 +47,9 @@ export function encodeUtf8(text: string): Uint8Array {
 /** Like `encodeUtf8`, but writes to `target`, which needs room for `3 * text.length` bytes. Returns the count written. */
 export function encodeUtf8Into(text: string, target: Uint8Array, at: number): number {
   return ENCODER.encodeInto(text, target.subarray(at)).written;
+}
+
+/** Writes as much of the text as fits, and returns whether that was all. In `text.length` bytes, only ASCII fits. */
+export function fitsAsUtf8(text: string, target: Uint8Array): boolean {
+  return ENCODER.encodeInto(text, target).read === text.length;
 }

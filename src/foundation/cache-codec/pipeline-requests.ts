@@ -47,6 +47,9 @@ const NO_PIECES: readonly Uint8Array[] = [];
 /** How a set or a compare-and-set treats its value. `compressed` means that the value is in that form already. */
 export type ValueMode = 'usual' | 'staysPlain' | 'compressed';
 
+/** For `piecesOf`, because a new writer's buffer would cost more than a small transaction. */
+const idleWriters: PipelineRequestWriter[] = [];
+
 /**
  * Writes a batch of operations. Keys and values are copied immediately. Lengths are computed up front, so bytes never
  * have to be moved.
@@ -66,12 +69,15 @@ export class PipelineRequestWriter {
 
   /** Returns the message with the operations that `write` adds, in pieces. Large values are pieces, and aren't copied. */
   static piecesOf(write: (writer: PipelineRequestWriter) => void): Uint8Array[] {
-    const writer = new PipelineRequestWriter();
+    const writer = idleWriters.pop() ?? new PipelineRequestWriter();
     writer.gaps = [];
     writer.begin({});
     write(writer);
     const { gaps } = writer;
     const rest = writer.finish();
+    writer.gaps = null;
+    idleWriters.push(writer);
+    if (gaps.length === 0) return [rest];
     const pieces = gaps.flatMap(({ at, value }, i) => [rest.subarray(gaps[i - 1]?.at ?? 0, at), value]);
     return [...pieces, rest.subarray(gaps.at(-1)?.at ?? 0)];
   }

@@ -41,15 +41,20 @@ export interface JsonMessageType<T extends object> extends MessageType<T> {
 
 export type MessageOf<M> = M extends MessageType<infer T> ? T : never;
 
+/** A new writer's buffer would cost more than encoding a small message. One that has thrown isn't used again. */
+const idleWriters: WireWriter[] = [];
+
 export function messageType<T extends object, Extra>(
   fields: MessageFields<T> & Extra,
 ): MessageType<T> & Extra {
   return {
     ...fields,
     encode(value: Readonly<Partial<T>>) {
-      const w = new WireWriter(256);
+      const w = idleWriters.pop() ?? new WireWriter();
       fields.writeFields(w, value);
-      return w.detach();
+      const message = w.detach();
+      idleWriters.push(w);
+      return message;
     },
     decode: (bytes: Uint8Array) => readFields(new WireReader().reset(bytes), fields, fields.create()),
   };

@@ -8,7 +8,7 @@
  */
 import { assert } from '../assert.js';
 import type { BufferPool } from '../buffer-pool.js';
-import { ByteWriter, EMPTY_BYTES } from '../bytes.js';
+import { ByteWriter, EMPTY_BYTES, Slab } from '../bytes.js';
 import { keepShape } from '../shapes.js';
 
 /** The supported wire types. Groups aren't supported. */
@@ -180,6 +180,7 @@ function longZigzag(value: number | bigint): bigint {
   return BigInt.asUintN(64, (exact << 1n) ^ (exact >> 63n));
 }
 
+const shortLived = new Slab();
 const doubleBytes = new Uint8Array(8);
 const doubleView = new DataView(doubleBytes.buffer);
 
@@ -199,11 +200,15 @@ export class WireWriter extends ByteWriter {
     this.restingBuffer = messagePool === null ? EMPTY_BYTES : this.buffer;
   }
 
-  /** Returns a writer for one message of about this size. The caller gives its `view` to the pool, or calls `discard`. */
+  /**
+   * Returns a writer for one short-lived message of about this size. The caller gives its `view` to the pool, or calls
+   * `discard`. A small message shares its buffer with others.
+   */
   static withRoom(bytes: number, pool: BufferPool | null): WireWriter {
-    if (pool?.hasSize(bytes) !== true) return new WireWriter(bytes);
-    const w = new WireWriter(0, pool);
-    w.reserve(bytes);
+    const isPooled = pool?.hasSize(bytes) === true;
+    const w = new WireWriter(0, isPooled ? pool : null);
+    if (isPooled) w.reserve(bytes);
+    else w.buffer = shortLived.allocate(bytes);
     return w;
   }
 

@@ -12,6 +12,7 @@ import {
   ByteReader,
   ByteWriter,
   copyBytes,
+  writeU32,
   decodeUtf8,
   EMPTY_BYTES,
   encodeUtf8,
@@ -459,9 +460,11 @@ function readDouble(r: ByteReader): number {
 }
 
 function argumentsOf({ command, args }: NamedCommand, bytes: number): Arguments {
-  const name = encodeUtf8(command.slice(0, NAME_LENGTH_MAX));
-  const w = new ByteWriter(name.length + bytes + 4 * (args.length + 1));
-  putValue(w, name);
+  const name = command.slice(0, NAME_LENGTH_MAX);
+  const w = new ByteWriter(3 * name.length + bytes + 4 * (args.length + 1));
+  w.u32(0);
+  w.utf8(name);
+  writeU32(w.buffer, 0, w.length - 4);
   for (const argument of args) putValue(w, argument);
   return argumentsFrom(new EncodedArguments().read(w.buffer, 0, w.length), 1);
 }

@@ -13,7 +13,6 @@ import {
   PlacementHint,
   SLOT_COUNT,
   slotOfKey,
-  type BufferPool,
   type Correlated,
   type MonoMs,
   type Slot,
@@ -100,6 +99,10 @@ const BACKSLASH = 0x5c;
 const STAR = 0x2a;
 /** Room for the numbers that follow a value in a step's results, so that the value isn't copied again for them. */
 const STEP_MARGIN_BYTES = 256;
+
+// All operations share these writers, which are empty between calls. A new one would cost more than a small transaction.
+const stepWriter = new WireWriter(undefined, BUFFERS);
+const resultWriters = { pooled: new PipelineResponseWriter(BUFFERS), owned: new PipelineResponseWriter() };
 
 /** Rejects a transaction without keys, which would bypass permissions and quotas because they are checked per key. */
 const EMPTY_TRANSACTION = invalid('a transaction needs an operation or a comparison');
@@ -192,7 +195,7 @@ export class ShardOperation {
     this.hasHome = hasHome(op);
     // An operation without keys identifies its shard with a dummy key.
     this.slot = slotOfKey(op.bytes, op.keyStart, op.keyEnd);
-    const command = new WireWriter(STEP_MARGIN_BYTES, BUFFERS);
+    const command = stepWriter;
     try {
       if (this.kind === OperationKind.scan) return this.encodeScan(w, body, nowMs);
       if (this.kind === OperationKind.clear) return this.encodeClear(w, op, headerFlags, nowMs);
@@ -241,7 +244,7 @@ export class ShardOperation {
       else if (isTransaction && tag === Tag.nil) outcome.succeed(false, null);
       else if (isTransaction && tag === Tag.array) {
         this.beginResults(reader);
-        outcome.succeed(true, this.nextResults(reader, Infinity, BUFFERS));
+        outcome.succeed(true, this.nextResults(reader, Infinity, 'pooled'));
       } else outcome.reject(SEQUENCE_REUSED);
     } catch (error) {
       if (!(error instanceof UnexpectedResult)) throw error;
@@ -492,8 +495,8 @@ export class ShardOperation {
    * Converts about `bytesEnough` bytes of a slice of the result array to a `TransactionResult`, which may be empty.
    * @throws UnexpectedResult
    */
-  nextResults(slice: ByteReader, bytesEnough: number, pool: BufferPool | null = null): Uint8Array {
-    const results = new PipelineResponseWriter(pool);
+  nextResults(slice: ByteReader, bytesEnough: number, buffer: 'pooled' | 'owned' = 'owned'): Uint8Array {
+    const results = resultWriters[buffer];
     try {
       this.putResults(results, slice, bytesEnough);
       return results.finish(0);

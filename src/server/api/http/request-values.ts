@@ -4,7 +4,7 @@
  */
 import * as z from 'zod';
 
-import { decodeExactUtf8, LONE_SURROGATE, QuorateError } from '../../../foundation/base/index.js';
+import { decodeExactUtf8, QuorateError } from '../../../foundation/base/index.js';
 import { fromPercentEncoding } from './bytes-text.js';
 import { unknownField } from './route.js';
 
@@ -70,7 +70,7 @@ function parse(bytes: Uint8Array): unknown {
 function hasLoneSurrogate(body: unknown): boolean {
   const parts = [body];
   for (const part of parts) {
-    if (typeof part === 'string' && LONE_SURROGATE.test(part)) return true;
+    if (typeof part === 'string' && !part.isWellFormed()) return true;
     if (typeof part === 'object' && part !== null) for (const inner of Object.values(part)) parts.push(inner);
   }
   return false;
