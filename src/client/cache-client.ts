@@ -67,6 +67,7 @@ import type {
   WarmResult,
 } from './namespaces/namespace.js';
 import { KnownTags } from './keys/known-tags.js';
+import { MarkerReads } from './keys/marker-reads.js';
 import type { InvalidateOptions } from './keys/tags.js';
 import { Wrappers, type WrapOptions, type WrappedMethods } from './namespaces/wrap.js';
 import { KeyWatch, type Watch, type WatchOptions } from './watch/key-watch.js';
@@ -484,7 +485,15 @@ function createDeps(ports: ClientPorts, settings: ClientSettings): ClientDeps {
   const runner = new CallRunner({ ...shared, breakers, signals });
   waits.onClose(() => runner.close());
   const knownTags = new KnownTags(() => dispatcher.pendingCount < settings.pendingCountMax / 2);
-  return { ...shared, knownTags, ageClock: new AgeClock(ports.clock), mapIsKnown, waits, runner };
+  return {
+    ...shared,
+    knownTags,
+    markerReads: new MarkerReads(),
+    ageClock: new AgeClock(ports.clock),
+    mapIsKnown,
+    waits,
+    runner,
+  };
 }
 
 function noCluster({ endpoints, deadlineMs }: ClientSettings, lastFailure: string): QuorateError {

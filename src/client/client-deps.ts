@@ -6,6 +6,7 @@ import type { Waits } from './calls/waits.js';
 import type { ClientEvents } from './client-events.js';
 import type { RequestDispatcher, RequestDispatcherPorts } from './dispatch/request-dispatcher.js';
 import type { KnownTags } from './keys/known-tags.js';
+import type { MarkerReads } from './keys/marker-reads.js';
 
 export interface ClientPorts extends RequestDispatcherPorts {
   readonly formats: ValueFormats;
@@ -21,5 +22,6 @@ export interface ClientDeps extends ClientPorts {
   readonly runner: CallRunner;
   readonly waits: Waits;
   readonly knownTags: KnownTags;
+  readonly markerReads: MarkerReads;
   readonly events: ClientEvents;
 }

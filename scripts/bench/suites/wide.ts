@@ -18,7 +18,7 @@ const OPTIONS = {
   scale: { type: 'string', default: '1' },
   rounds: { type: 'string', default: '3' },
   seconds: { type: 'string', default: '0.3' },
-  'warm-seconds': { type: 'string', default: '0.6' },
+  'warm-seconds': { type: 'string', default: '1.5' },
   program: { type: 'string' },
 } as const;
 
@@ -26,7 +26,7 @@ export const HELP = `npm run bench -- wide [options]
 
 Times each command family and each feature of the SDK, on small and large inputs, through the Redis port, the proxy, the
 SDK, unary gRPC, HTTP, the adapters and the CLI. Each row is compared with the same work on one Redis that syncs every
-write. The worst rows are printed first. All rows take about ten minutes for each number of shards.
+write. The worst rows are printed first. All rows take about a quarter of an hour for each number of shards.
 
   --only REGEX       select rows by name, ignoring case: --only '^sdk (get|lock)'
   --list             list the rows and exit

@@ -120,6 +120,8 @@ export class RequestDispatcher {
   acceptsOperations = true;
   /** About how long operations have waited for long requests in total. Overlapping waits count once. */
   waitedMs = 0;
+  /** Grows when a write is accepted, or anything is sent. While it stays the same, a waiting read can serve a new caller. */
+  orderMark = 0;
   private busyAt: MonoMs = -Infinity;
   private connection: 'connecting' | 'connected' | 'unreachable' = 'connecting';
   private readonly queues: ShardQueues<NodeLink>;
@@ -234,6 +236,7 @@ export class RequestDispatcher {
     if (batch === null) checkRoomForCall(this.queues.table, this.options, bytes);
     const now = this.ports.clock.monoMs();
     const pendingIndex = this.queues.add(operation, now + timeoutMs, batch);
+    if (!isRead(operation)) this.orderMark++;
     this.deadlineTimer.fireBy(now + timeoutMs);
     this.streamTimer.fireBy(now + CHECK_STREAMS_MS);
     this.scheduleTurn();
@@ -471,6 +474,7 @@ export class RequestDispatcher {
     const queue = queues.queueOf(pendingIndex);
     const { shard, inFlight } = queue;
     queues.onSent(pendingIndex);
+    this.orderMark++;
     const operation = table.operation(pendingIndex);
     const compressed = this.compressor.compressedValueOf(operation, this.routes);
     link.add(

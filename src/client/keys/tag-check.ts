@@ -10,7 +10,7 @@ import type { StoredTag } from '../../foundation/cache-codec/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { ReadOptions } from '../client-options.js';
 import type { KnownValue } from './known-tags.js';
-import { markerKey, readMarker, tagStateOf, type Marker, type TagState } from './tags.js';
+import { markerKey, tagStateOf, type Marker, type TagState } from './tags.js';
 
 export class TagCheck {
   private readonly known: KnownValue | undefined;
@@ -54,6 +54,6 @@ export class TagCheck {
   private read(name: string): Promise<Marker | null> {
     const marker = markerKey(name);
     this.onRead?.(marker);
-    return readMarker(this.deps, marker, this.options);
+    return this.deps.markerReads.read(this.deps, marker, this.options);
   }
 }

@@ -222,3 +222,16 @@ test(
     expect(await roundTripsOf(cache, () => space.get('k'))).toBe(1);
   }),
 );
+
+test('reads that start together share one read of a marker, unless an invalidation comes between them', () =>
+  playing(async (_, world) => {
+    const cache = await world.connect();
+    const space = cache.namespace<number>('shared', { tags: ['a'] });
+    await space.setMany(range(20).map((i) => [i, i]));
+    let markerReads = 0;
+    cache.on('call', ({ operation }) => void (operation === 'tag' && markerReads++));
+    expect(await space.getMany(range(20))).toEqual(range(20));
+    expect(markerReads).toBe(1);
+    const [before, , after] = await Promise.all([space.get(1), cache.invalidateTag('a'), space.get(2)]);
+    expect([before, after]).toEqual([1, undefined]);
+  }));
