@@ -142,7 +142,10 @@ export const COMMAND_CASES: readonly Case[] = [
     next: () => ['BITCOUNT', 'bits'],
   })),
   commandCase('GEOSEARCH', 'places', [2000, 50_000], [8], (size) => ({
-    data: times(size, (i) => ['GEOADD', 'places', degrees(10), degrees(45), member(i)]),
+    data: [
+      ['GEOADD', 'places', '11.5', '46.5', 'center'],
+      ...times(size, (i): Command => ['GEOADD', 'places', degrees(10), degrees(45), member(i)]),
+    ],
     next: () => ['GEOSEARCH', 'places', 'FROMLONLAT', '11.5', '46.5', 'BYRADIUS', '15', 'km', 'COUNT', '10'],
   })),
   commandCase('EVAL counter', '', [1], [32], () => ({ next: () => ['EVAL', COUNT_SCRIPT, '1', keys.any()] })),

@@ -91,7 +91,8 @@ async function timeOperation(
   const keepCalling = async (): Promise<void> => {
     do {
       const result = await operation();
-      if ((Array.isArray(result) ? result[0] : result) == null) throw new Error('the result is empty');
+      const first: unknown = Array.isArray(result) ? result[0] : result;
+      if (first === null || first === undefined) throw new Error('the result is empty');
       count++;
     } while (performance.now() - beganMs < 1000 * seconds);
   };

@@ -15,7 +15,6 @@ import {
   writeU32,
   decodeUtf8,
   EMPTY_BYTES,
-  encodeUtf8,
   equalBytes,
   type Correlated,
   type ErrorReason,
