@@ -6,8 +6,8 @@
 import type { MonoMs } from '../../foundation/base/index.js';
 
 const USUAL_MS = 8;
-/** Far below an election timeout. */
-const MS_MAX = 100;
+/** One tick by default. Heartbeats wait this much longer, and an election timeout is only six ticks. */
+const MS_MAX = 50;
 
 export class ApplyBudget {
   private untilMs: MonoMs = 0;

@@ -19,8 +19,8 @@ const all = (budgetMs: number): number => budgetMs;
 
 test.each([
   ['an otherwise idle node', 1, [8, 8, 8]],
-  ['a node whose clients take 70 ms between turns', 70, [8, 70, 70]],
-  ['a node that was paused', 3000, [8, 100, 100]],
+  ['a node whose clients take 30 ms between turns', 30, [8, 30, 30]],
+  ['a node that was paused', 3000, [8, 50, 50]],
 ])('a backlog on %s', (_name, gapMs, expected) => {
   expect(budgetsOf(gapMs, all, true)).toEqual(expected);
 });
