@@ -67,7 +67,7 @@ import type {
   WarmResult,
 } from './namespaces/namespace.js';
 import { KnownTags } from './keys/known-tags.js';
-import { MarkerReads } from './keys/marker-reads.js';
+import { SharedReads } from './keys/shared-reads.js';
 import type { InvalidateOptions } from './keys/tags.js';
 import { Wrappers, type WrapOptions, type WrappedMethods } from './namespaces/wrap.js';
 import { KeyWatch, type Watch, type WatchOptions } from './watch/key-watch.js';
@@ -488,7 +488,7 @@ function createDeps(ports: ClientPorts, settings: ClientSettings): ClientDeps {
   return {
     ...shared,
     knownTags,
-    markerReads: new MarkerReads(),
+    markerReads: new SharedReads(dispatcher),
     ageClock: new AgeClock(ports.clock),
     mapIsKnown,
     waits,

@@ -6,7 +6,7 @@ import type { Waits } from './calls/waits.js';
 import type { ClientEvents } from './client-events.js';
 import type { RequestDispatcher, RequestDispatcherPorts } from './dispatch/request-dispatcher.js';
 import type { KnownTags } from './keys/known-tags.js';
-import type { MarkerReads } from './keys/marker-reads.js';
+import type { SharedReads } from './keys/shared-reads.js';
 
 export interface ClientPorts extends RequestDispatcherPorts {
   readonly formats: ValueFormats;
@@ -22,6 +22,6 @@ export interface ClientDeps extends ClientPorts {
   readonly runner: CallRunner;
   readonly waits: Waits;
   readonly knownTags: KnownTags;
-  readonly markerReads: MarkerReads;
+  readonly markerReads: SharedReads;
   readonly events: ClientEvents;
 }

@@ -8,9 +8,9 @@
  */
 import type { StoredTag } from '../../foundation/cache-codec/index.js';
 import type { ClientDeps } from '../client-deps.js';
-import type { ReadOptions } from '../client-options.js';
 import type { KnownValue } from './known-tags.js';
-import { markerKey, tagStateOf, type Marker, type TagState } from './tags.js';
+import type { OwnReadOptions } from './operations.js';
+import { markerKey, readMarker, tagStateOf, type Marker, type TagState } from './tags.js';
 
 export class TagCheck {
   private readonly known: KnownValue | undefined;
@@ -20,7 +20,7 @@ export class TagCheck {
   constructor(
     private readonly deps: ClientDeps,
     private readonly key: string,
-    private readonly options: ReadOptions,
+    private readonly options: OwnReadOptions,
     private readonly onRead: ((marker: string) => void) | null = null,
   ) {
     this.known = deps.knownTags.of(key);
@@ -54,6 +54,9 @@ export class TagCheck {
   private read(name: string): Promise<Marker | null> {
     const marker = markerKey(name);
     this.onRead?.(marker);
-    return this.deps.markerReads.read(this.deps, marker, this.options);
+    const { deps, options } = this;
+    const read = (): Promise<Marker | null> => readMarker(deps, marker, options);
+    const isOrdinary = (options.signal ?? options.consistency ?? options.isForAnyReplica) === undefined;
+    return isOrdinary ? deps.markerReads.share(marker, options.deadline, read) : read();
   }
 }
