@@ -25,6 +25,7 @@ export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId):
     state.term = term;
     state.vote = 0;
     state.campaignOrdered = false;
+    state.backoff.onNewTerm();
   }
   const wasLeader = state.role === 'leader';
   state.role = 'follower';
@@ -69,6 +70,7 @@ function becomeCandidate(state: RaftState): void {
   state.leader = 0;
   state.term++;
   state.campaignOrdered = false;
+  state.backoff.onNewTerm();
   // This vote counts only once it is durable (`handlePersisted`), so that a crash can't lead to two votes in one term.
   state.vote = state.id;
   state.votes.clear();

@@ -90,6 +90,7 @@ function hasAgreed(state: RaftState, follower: Progress): boolean {
 
 function becomeQuiesced(state: RaftState): void {
   state.quiescence.quiesced = true;
+  state.backoff.settle();
   state.quiescence.offering = false;
   // Without a lease, the next read wakes the group, so that renewals resume.
   state.leases.leader.void();
@@ -118,6 +119,7 @@ export function replyToOffer(state: RaftState, message: MessageOf<'heartbeat'>):
     log.lastIndex === message.commit &&
     log.applied === message.commit &&
     log.lastTerm === state.term;
+  if (quiescence.quiesced) state.backoff.settle();
   return quiescence.quiesced;
 }
 

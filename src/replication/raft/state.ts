@@ -13,6 +13,7 @@ import {
   type ReplicaId,
   type Term,
 } from '../../foundation/base/index.js';
+import { Backoff } from './backoff.js';
 import { checkConfiguration, isMember, isSoleVoter, isVoter, peersOf } from './configuration.js';
 import { FollowerLease, LeaseState } from './lease-state.js';
 import { RaftLog } from './log.js';
@@ -103,6 +104,7 @@ export class RaftState {
   electionElapsed = 0;
   /** The current election timeout in ticks. It is randomized again on every role change. */
   electionTimeout = 0;
+  readonly backoff: Backoff;
   heartbeatElapsed = 0;
 
   /** The votes received in the current election or pre-vote. */
@@ -147,6 +149,7 @@ export class RaftState {
     assert(Number.isSafeInteger(hardState.term), `invalid term ${hardState.term}`);
     assert(Number.isSafeInteger(initial.lastIndex), `invalid last index ${initial.lastIndex}`);
     this.id = options.id;
+    this.backoff = new Backoff(options.electionTicks);
     this.term = hardState.term;
     this.vote = hardState.vote;
     // The commit index isn't persisted on every commit, so a checkpoint may be ahead of it.

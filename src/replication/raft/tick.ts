@@ -14,6 +14,8 @@ export function handleTick(state: RaftState, decide: boolean): void {
   state.quiescence.offering = false;
   state.ticks++;
   state.electionElapsed++;
+  if (state.role === 'leader' || (state.leader !== 0 && state.electionElapsed < state.options.electionTicks))
+    state.backoff.onTickWithLeader();
   if (state.role === 'leader') tickLeader(state, decide);
   else if (decide) tickOther(state);
   tickApplyFetch(state);
@@ -46,7 +48,8 @@ function tickOther(state: RaftState): void {
   // behind that write, and would delay this replica's votes for other candidates. A new term would also discard the
   // votes that it has already received.
   if (state.role === 'candidate' && !state.votes.has(state.id)) return;
-  if (state.electionElapsed >= state.electionTimeout && canCampaign(state)) startElection(state, false);
+  const isDue = state.electionElapsed >= state.backoff.factor * state.electionTimeout;
+  if (isDue && canCampaign(state)) startElection(state, false);
 }
 
 /**
@@ -70,7 +73,7 @@ function requestReplacement(state: RaftState): void {
 }
 
 function tickLeader(state: RaftState, decide: boolean): void {
-  if (decide && state.electionElapsed >= state.options.electionTicks) {
+  if (decide && state.electionElapsed >= state.backoff.factor * state.options.electionTicks) {
     state.electionElapsed = 0;
     if (state.options.checkQuorum && !isQuorumActive(state)) {
       becomeFollower(state, state.term, 0);
