@@ -4,6 +4,7 @@
  */
 import { isBytes, QuorateError } from '../foundation/base/index.js';
 import {
+  copyWithRoom,
   decodeBareValue,
   encodeEnvelope,
   EntryKind,
@@ -102,7 +103,7 @@ export function encodeInForm(
 export function encodeBare(value: unknown, form: ValueForm, name: string): Uint8Array {
   if (form === 'json') return encodeJson(value, name);
   if (form === 'string' && typeof value === 'string') return encodeValue(value, name);
-  if (form !== 'string' && isBytes(value)) return new Uint8Array(value);
+  if (form !== 'string' && isBytes(value)) return copyWithRoom(value);
   const type = form === 'string' ? 'a string' : 'a Uint8Array';
   throw invalidArgument(name, value, `${type}, because the \`as\` option is '${form}'`);
 }
@@ -114,7 +115,7 @@ export function encodeByType(formats: ValueFormats, value: unknown): CodedValue 
   const isNumeric = typeof value === 'number' || typeof value === 'bigint';
   if (isNumeric && Object.is(parseStoredNumber(String(value)), value))
     return coded('number', encodeValue(String(value)), true);
-  if (isBytes(value)) return coded('bytes', new Uint8Array(value), false);
+  if (isBytes(value)) return coded('bytes', copyWithRoom(value), false);
   return coded('structured', formats.structured.encode(value), false);
 }
 

@@ -10,7 +10,7 @@
  * A pop's elements are returned only once the node has responded to the confirmation, so that a worker that exits right
  * afterward causes no duplicate.
  */
-import { copyBytes, isTransient, QuorateError, type MonoMs } from '../../foundation/base/index.js';
+import { isTransient, QuorateError, type MonoMs } from '../../foundation/base/index.js';
 import {
   decodeReply,
   errorOfReply,
@@ -26,6 +26,7 @@ import type { ClientDeps } from '../client-deps.js';
 import { messageOf } from '../client-events.js';
 import { DEADLINE_MS_DEFAULT, DEADLINE_MS_MAX, readSignal, type CallOptions } from '../client-options.js';
 import { clientIsClosed, deadlinePassed, isOutcome, withoutSession } from '../connections/operation.js';
+import { keepReply, type KeptReply } from '../connections/reply-parts.js';
 import { checkFitsMessage } from '../dispatch/operation-table.js';
 import type { BlockingCommand, RelativeId } from './blocking-commands.js';
 import { BlockingStream, LOOKUP_MS, Sequence, type CallSession, type Outcome } from './blocking-stream.js';
@@ -197,9 +198,7 @@ export class BlockingCalls {
       DEADLINE_MS_DEFAULT,
     );
     const resolve = async (id: RelativeId): Promise<void> => {
-      const call = new Call(OperationKind.call, id.key, ({ bytes, valueStart, valueEnd }) =>
-        readReply(copyBytes(bytes, valueStart, valueEnd)),
-      );
+      const call = new Call(OperationKind.call, id.key, (reply) => readReply(keepReply(reply)));
       const found = call.promise();
       try {
         dispatcher.submit(
@@ -404,7 +403,7 @@ export class BlockingCalls {
   }
 
   /** Throws unless the command can be sent again. */
-  private checkResumable(outcome: Exclude<Outcome, { reply: Uint8Array }>): void {
+  private checkResumable(outcome: Exclude<Outcome, { reply: KeptReply }>): void {
     const { wrongCluster } = this.deps.dispatcher;
     if (wrongCluster !== null) throw wrongCluster;
     if ('error' in outcome) {
@@ -451,9 +450,9 @@ function notLookedUp(why: string): QuorateError {
   );
 }
 
-function readReply(bytes: Uint8Array): DecodedReply {
+function readReply(reply: KeptReply): DecodedReply {
   try {
-    return decodeReply(bytes);
+    return decodeReply(...reply);
   } catch (error) {
     if (!(error instanceof MalformedMessage)) throw error;
     throw new QuorateError('INCOMPLETE', `the command ran, but its reply is unreadable: ${error.message}`);

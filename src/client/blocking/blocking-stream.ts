@@ -5,7 +5,7 @@
  * A blocked call gets no response for a long time. So while calls are pending, the stream sends probes to check that
  * the node still responds.
  */
-import { copyBytes, EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../foundation/base/index.js';
+import { EMPTY_BYTES, QuorateError, reasonFromNumber } from '../../foundation/base/index.js';
 import {
   MalformedMessage,
   OperationKind,
@@ -23,7 +23,7 @@ import type {
 } from '../../foundation/ports/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import { SILENT_MS_MAX, SLOW_LINK_BYTES_PER_MS } from '../connections/link-pool.js';
-import { ReplyParts } from '../connections/reply-parts.js';
+import { keepReply, ReplyParts, type KeptReply } from '../connections/reply-parts.js';
 
 /** Probes are counted instead of measuring time, so that a client whose own event loop stalls doesn't blame the node. */
 const MISSED_PROBES_MAX = 2;
@@ -36,7 +36,7 @@ const ID_MAX = 2 ** 32 - 1;
 
 /** The encoded `Reply`, the node's error, or the reason why the stream ended. */
 export type Outcome =
-  | { readonly reply: Uint8Array }
+  | { readonly reply: KeptReply }
   | { readonly error: QuorateError }
   | { readonly lost: TransportFailure; readonly wasOpen: boolean };
 
@@ -192,15 +192,16 @@ export class BlockingStream implements ClientStreamHandler {
       while (reader.nextResult()) {
         if (reader.waiting && pending.has(reader.id)) this.waiting.add(reader.id);
         if (reader.waiting || !this.parts.take(reader)) continue;
-        const { id, errorReason, error, valueStart, valueEnd } = reader;
+        const { id, errorReason, error } = reader;
         pending.get(id)?.(
           errorReason === 0
-            ? { reply: copyBytes(reader.bytes, valueStart, valueEnd) }
+            ? { reply: keepReply(reader) }
             : { error: new QuorateError(reasonFromNumber(errorReason), error.message) },
         );
         pending.delete(id);
         this.waiting.delete(id);
       }
+      this.parts.release();
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
       this.close(`malformed response: ${error.message}`);

@@ -31,6 +31,8 @@ export interface OperationReply {
   readonly bytes: Uint8Array;
   readonly valueStart: number;
   readonly valueEnd: number;
+  /** If the value is the last part of a long reply, the parts before it. */
+  readonly earlierParts?: readonly Uint8Array[];
   /** True if `bytes` is exactly the value, and may be kept (see `ClientOperation.returnsBytes`). */
   readonly isOwned?: boolean;
   readonly version: number;

@@ -31,6 +31,7 @@ import {
   toStored,
   type ValueForm,
 } from '../value-forms.js';
+import { keepLent } from '../lent-bytes.js';
 
 const EXPIRY_OPTIONS = ['ttl', 'expireAt', 'keepTtl'];
 
@@ -68,7 +69,7 @@ interface Found {
 
 const FOUND_READER: LiveReader<Found> = {
   missing: (version) => ({ entry: null, version }),
-  bare: (bytes, version) => ({ entry: parseEntry(new Uint8Array(bytes)), version }),
+  bare: (bytes, version) => ({ entry: parseEntry(keepLent(bytes)), version }),
   enveloped: (entry, version) => ({ entry, version }),
 };
 

@@ -550,6 +550,7 @@ export class RequestDispatcher {
       link.lose(`malformed response: ${error.message}`);
       return;
     }
+    link.parts.release();
     this.limits.onResponse(link);
     this.watch.onVersion(reader.mapVersion, link.address);
     this.expectsResponse = link.sentCount > 0;

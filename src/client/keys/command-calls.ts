@@ -205,9 +205,11 @@ export class CommandCalls {
  */
 export function commandCall(key: Uint8Array, body: Uint8Array, isRead = false): Call<DecodedReply | number> {
   const routedBy = key.length > KEY_BYTES_MAX ? EMPTY_BYTES : key;
-  const call = new Call(OperationKind.call, routedBy, ({ bytes, valueStart, valueEnd, number }) => {
+  const call = new Call(OperationKind.call, routedBy, (reply) => {
+    const { bytes, valueStart, valueEnd, number, earlierParts } = reply;
     try {
-      return valueStart === valueEnd ? Number(number) : decodeReply(bytes.subarray(valueStart, valueEnd));
+      if (valueStart === valueEnd && !earlierParts?.length) return Number(number);
+      return decodeReply(bytes.subarray(valueStart, valueEnd), earlierParts);
     } catch (error) {
       if (!(error instanceof MalformedMessage)) throw error;
       throw new QuorateError('INCOMPLETE', `the command ran, but its reply is unreadable: ${error.message}`);

@@ -3,7 +3,7 @@
  * loaded, a cached miss, a stale value, and a value with an invalidated tag. The client's own methods and its
  * namespaces share this rule, so they agree on which keys are missing.
  */
-import { copyBytes, decodeUtf8, EMPTY_BYTES } from '../../foundation/base/index.js';
+import { decodeUtf8, EMPTY_BYTES } from '../../foundation/base/index.js';
 import { decodeEntry, EntryKind, hasEnvelope, type StoredEntry } from '../../foundation/cache-codec/index.js';
 import type { Call, ReplyReader } from '../calls/call.js';
 import { sharedDeadlineIfGiven } from '../calls/multi-step.js';
@@ -15,6 +15,7 @@ import { readCall } from './operations.js';
 import { TagCheck } from './tag-check.js';
 import type { TagState } from './tags.js';
 import { isBytesForm, unreadable, type ValueForm } from '../value-forms.js';
+import { keepLent } from '../lent-bytes.js';
 
 export interface EntryState {
   /**
@@ -43,7 +44,7 @@ export function entryStateOf(
  */
 export interface LiveReader<T> {
   /**
-   * A reader that has this keeps no view of an entry's bytes, so they aren't copied for it. Its `enveloped` is called
+   * A reader that has this keeps no view of an entry's bytes, so they aren't kept for it. Its `enveloped` is called
    * before the value's tags are checked, and this then corrects the result, because a tag may end the value's life earlier.
    */
   withFreshMs?(result: T, freshMs: number): T;
@@ -140,7 +141,7 @@ function replyReaderOf<T, Later>(
     const stored = bytes.subarray(valueStart, valueEnd);
     if (!hasEnvelope(stored) || options?.as === 'raw')
       return reader.bare(stored, version, ttlMs || Infinity, isOwned);
-    const entry = parseEntry(reader.withFreshMs ? stored : copyBytes(stored));
+    const entry = parseEntry(reader.withFreshMs ? stored : keepLent(stored));
     if (entry.kind !== EntryKind.value) return reader.missing(version);
     const early =
       entry.tags.length > 0 && reader.withFreshMs && evaluateNow(() => reader.enveloped(entry, version, 0));

@@ -36,6 +36,7 @@ import {
 } from '../client-options.js';
 import { errorOf, hasUnknownKeys, writeOperation } from '../connections/operation.js';
 import { encodeCallKey, encodeCallValue, hashTagOf, type Key } from '../keys-and-values.js';
+import { keepLent } from '../lent-bytes.js';
 import type { Applied, Entry, Written } from './key-client.js';
 
 export type ValueWithMeta<T> = Pick<Entry<T>, 'value' | 'version' | 'ttlMs'>;
@@ -195,6 +196,9 @@ export const readApplied: ReplyReader<Applied> = ({ applied, version }) => ({ ap
 
 export const readBytes: ReplyReader<Uint8Array | null> = ({ found, bytes, valueStart, valueEnd }) =>
   found ? copyBytes(bytes, valueStart, valueEnd) : null;
+/** The result may keep the whole response in memory. */
+export const keepBytes: ReplyReader<Uint8Array> = ({ bytes, valueStart, valueEnd }) =>
+  keepLent(bytes.subarray(valueStart, valueEnd));
 /** Returns a view of the response, which the caller must give back to `BUFFERS`. */
 export const holdBytes: ReplyReader<Uint8Array> = ({ bytes, valueStart, valueEnd }) => {
   BUFFERS.hold(bytes);

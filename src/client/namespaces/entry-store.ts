@@ -58,6 +58,7 @@ import {
 import { EntryKind, NO_VALUE, ValueCoder, type CodedValue } from './value-coder.js';
 import { TagCheck } from '../keys/tag-check.js';
 import { confirmMarkers, isTooLateFor, takeGenerations, takeMarkers } from '../keys/tags.js';
+import { keepLent } from '../lent-bytes.js';
 import type { Lookup, LookupUse } from './lookup.js';
 import { hasTags, naming, withKeptTags } from './named-tags.js';
 
@@ -568,10 +569,11 @@ export class EntryStore {
       const { entry } = own;
       if (entry.kind === EntryKind.value) {
         const { value, bytes } = await this.coder.decode(entry);
-        if (use === 'rewrite') payload = copyBytes(entry.payload);
+        if (use === 'rewrite') payload = keepLent(entry.payload);
+        // A near cache's entry lasts, so it must not keep the rest of the response.
         const keep = (): CodedValue => ({
           ...entry,
-          payload: use === 'rewrite' ? payload : copyBytes(entry.payload),
+          payload: copy === null ? keepLent(entry.payload) : copyBytes(entry.payload),
         });
         decoded = { value: this.coder.share(value, use === 'once' && copy === null ? null : keep), bytes };
       }

@@ -2,11 +2,11 @@
 import type { SharedValue, StoredEntry, StoredTag } from './value-coder.js';
 
 /**
- * What a read is for, which decides whether the encoded value is copied out of the response.
+ * What a read is for, which decides whether the encoded value outlasts the response.
  *
- * - `once`: The value is taken at most once, so it isn't.
- * - `shared`: It is copied if the value is mutable, because each further caller then decodes its own.
- * - `rewrite`: It is always copied, for `live`.
+ * - `once`: The value is taken at most once, so it doesn't.
+ * - `shared`: It does if the value is mutable, because each further caller then decodes its own.
+ * - `rewrite`: It always does, for `live`.
  */
 export type LookupUse = 'once' | 'shared' | 'rewrite';
 

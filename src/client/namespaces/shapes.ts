@@ -22,7 +22,7 @@ import {
 } from '../../foundation/cache-codec/index.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions, ExpiryOptions } from '../client-options.js';
-import { readBytes, readWithMetaCall } from '../keys/operations.js';
+import { keepBytes, readWithMetaCall } from '../keys/operations.js';
 import { checkTag, markerKey, takeGenerations, type TakenMarkers } from '../keys/tags.js';
 import { encodeEntry, type CodedValue } from '../value-forms.js';
 
@@ -84,7 +84,7 @@ export async function readOtherShape(
 ): Promise<OtherShape | null> {
   const askedAt = deps.clock.monoMs();
   const found = await deps.runner.run('getEntry', options, () =>
-    readWithMetaCall(fullKey, undefined, readBytes),
+    readWithMetaCall(fullKey, undefined, keepBytes),
   );
   if (found === null) return null;
   const outer = decodeEntry(found.value);

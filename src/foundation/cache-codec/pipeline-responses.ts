@@ -32,6 +32,7 @@ import {
   type ErrorMessage,
   type SessionMessage,
 } from './generated/cache.js';
+import { NO_PARTS } from './reply.js';
 
 const NO_SESSION = SESSION_MESSAGE.create();
 const NO_ERROR = ERROR_MESSAGE.create();
@@ -264,6 +265,8 @@ export class PipelineResponseReader {
   /** For a long reply, the number of this part, and whether more results follow. */
   part = 0;
   more = false;
+  /** For the last part of a long reply, the parts before it. The client sets this. */
+  earlierParts = NO_PARTS;
   /** True if this only reports that the operation is waiting for a long request. */
   waiting = false;
 
@@ -320,6 +323,7 @@ export class PipelineResponseReader {
     this.ttlMs = this.part = 0;
     this.more = this.waiting = this.isCompressed = this.isOwned = false;
     this.bytes = this.message;
+    this.earlierParts = NO_PARTS;
     const outerEnd = r.enter();
     while (!r.atEnd) this.readResultField(r, r.tag());
     r.leave(outerEnd);

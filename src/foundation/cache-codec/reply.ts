@@ -32,22 +32,26 @@ export type ReplyEvent =
   | { readonly type: 'begin'; readonly of: CollectionType }
   | { readonly type: 'end' };
 
+export const NO_PARTS: readonly Uint8Array[] = [];
 const END = { type: 'end' } as const;
 
 /**
- * Decodes a whole reply, or the concatenation of a long reply's parts. Strings in the result are views into `bytes`.
- * Throws `MalformedMessage`.
+ * Decodes a whole reply, or a long reply's last part together with its earlier ones. Strings in the result are views into
+ * them. Throws `MalformedMessage`.
  */
-export function decodeReply(bytes: Uint8Array): DecodedReply {
-  if (bytes[0] !== ReplyTag.flat) return decodeItems(readReply(new WireReader().reset(bytes), 0));
+export function decodeReply(bytes: Uint8Array, earlierParts: readonly Uint8Array[] = NO_PARTS): DecodedReply {
+  if ((earlierParts[0] ?? bytes)[0] !== ReplyTag.flat)
+    return decodeItems(readReply(new WireReader().reset(bytes), 0));
   const outer: DecodedReply[] = [];
   const open = [outer];
-  for (const event of new ReplyEvents().of(bytes)) {
-    const items = open[open.length - 1] as DecodedReply[];
-    if (event.type === 'end') open.pop();
-    else if (event.type !== 'begin') items.push(event);
-    else items.push({ type: event.of, items: open[open.push([]) - 1] as DecodedReply[] });
-  }
+  const events = new ReplyEvents();
+  for (const part of [...earlierParts, bytes].filter(({ length }) => length > 0))
+    for (const event of events.of(part)) {
+      const items = open[open.length - 1] as DecodedReply[];
+      if (event.type === 'end') open.pop();
+      else if (event.type !== 'begin') items.push(event);
+      else items.push({ type: event.of, items: open[open.push([]) - 1] as DecodedReply[] });
+    }
   if (open.length > 1 || outer.length !== 1) throw new MalformedMessage('the parts are not one whole reply');
   return outer[0] as DecodedReply;
 }

@@ -3,7 +3,7 @@
  * (docs/design/clients.md#versions-of-a-namespace). To a reader that knows nothing of shapes, the bytes are an ordinary
  * envelope with the entry that has no version, or with no value at all.
  */
-import { concatBytes, EMPTY_BYTES, lengthOfPieces } from '../base/index.js';
+import { EMPTY_BYTES, lengthOfPieces } from '../base/index.js';
 import { WireType, WireWriter } from '../base/protobuf/index.js';
 import {
   EntryKind,
@@ -13,6 +13,7 @@ import {
   type StoredEntry,
   type StoredTag,
 } from './generated/cache.js';
+import { joinPieces } from './spare-room.js';
 import { decodeEntry, encodeEnvelope, PAYLOAD_FIELD } from './stored-value.js';
 
 /** The field numbers of `StoredShapes.shapes` and `StoredShape.entry`. */
@@ -58,7 +59,7 @@ export function encodeShapes(shapes: readonly Shape[]): Uint8Array {
       STORED_SHAPE.encode({ ownTags }),
     ]);
   });
-  return concatBytes([
+  return joinPieces([
     encodeEnvelope({ ...outer, tags, payload: EMPTY_BYTES }),
     // Nodes cut an envelope off at its payload, so even an empty one must be in front of the shapes.
     ...field(PAYLOAD_FIELD, [outer.payload]),

@@ -1,7 +1,8 @@
 /** The bytes that the SDK stores for a value: bare text, or an envelope (docs/design/clients.md#values). */
-import { decodeExactUtf8, equalBytes } from '../base/index.js';
-import { MalformedMessage, WireReader, WireWriter } from '../base/protobuf/index.js';
+import { decodeExactUtf8, EMPTY_BYTES, equalBytes } from '../base/index.js';
+import { MalformedMessage, WireReader, WireType, WireWriter } from '../base/protobuf/index.js';
 import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js';
+import { joinPieces } from './spare-room.js';
 
 /** The first bytes of an envelope. No UTF-8 text starts with them. */
 const ENVELOPE_MARK = Uint8Array.of(0xff, 0x51);
@@ -16,8 +17,8 @@ const BUILT_IN_CODECS = ['string', 'number', 'bytes', 'json', 'structured', 'msg
 /** The limit on a compressed payload's original size. Every reader accepts this much. */
 export const INFLATED_BYTES_MAX = 256 * 1024 * 1024;
 const NUMBER_LENGTH_MAX = 25;
-const USUAL_HEADER_BYTES = 256;
-const VIEW_BYTES_MIN = 16 * USUAL_HEADER_BYTES;
+
+const header = new WireWriter();
 
 /** Whether the bytes start like an envelope. Only `decodeEntry` tells whether they are one. */
 export function hasEnvelope(bytes: Uint8Array): boolean {
@@ -25,14 +26,15 @@ export function hasEnvelope(bytes: Uint8Array): boolean {
 }
 
 export function encodeEnvelope(entry: Partial<StoredEntry>): Uint8Array {
-  const payloadBytes = entry.payload?.length ?? 0;
-  const w = new WireWriter(payloadBytes + USUAL_HEADER_BYTES);
-  w.bytes(ENVELOPE_MARK);
+  const { kind = EntryKind.value, codec = '', isCompressed = false, staleMs = 0 } = entry;
+  const { tags = [], payload = EMPTY_BYTES } = entry;
+  header.reset();
+  header.bytes(ENVELOPE_MARK);
   // A value that was once stored bare has no codec, and protobuf would omit its kind too.
-  if (!entry.kind && !entry.codec) w.bytes(Uint8Array.of(KIND_TAG, 0));
-  STORED_ENTRY.writeFields(w, entry);
-  // A large payload isn't copied again only to free a little spare room.
-  return w.length > VIEW_BYTES_MIN && w.buffer.length - w.length <= USUAL_HEADER_BYTES ? w.view() : w.take();
+  if (!kind && !codec) header.bytes(Uint8Array.of(KIND_TAG, 0));
+  STORED_ENTRY.writeFields(header, { kind, codec, isCompressed, staleMs, tags });
+  if (payload.length > 0) header.tag(PAYLOAD_FIELD, WireType.bytes).uint32(payload.length);
+  return joinPieces([header.view(), payload]);
 }
 
 /**

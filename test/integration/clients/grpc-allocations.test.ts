@@ -33,6 +33,8 @@ const KEY = encodeUtf8('k');
 const ROUNDS = 40;
 /** What a count may exceed its whole number by. */
 const MARGIN = 0.3;
+/** A kept response leaves the pool, whose buffer for it has 256 KiB. */
+const POOL_ROUNDING = (256 * 1024) / VALUE.length;
 
 /** `copied` leaves out the copy that fills a new typed array in its constructor. */
 async function costsOf(call: () => Promise<unknown>): Promise<{ allocated: number; copied: number }> {
@@ -105,7 +107,7 @@ describe('the SDK', () => {
     await pages.set('k', value, { tags: [name] });
     await expectCosts(() => pages.get('k'), 1 + own, 1);
     await expectCosts(() => pages.getMany(['k']), 1 + own, 1);
-    await expectCosts(() => pages.getOrLoad('k', () => value), 1 + own + kept, 1 + kept);
+    await expectCosts(() => pages.getOrLoad('k', () => value), 1 + own + kept * POOL_ROUNDING, 1);
     await expectCosts(() => cache.get(`pages-${own}${kept}:k`), 1 + own, 1);
   });
 
@@ -131,13 +133,44 @@ describe('the SDK', () => {
     expect(await pages.get('k0')).toBe(TEXT);
   });
 
-  test('copies the parts of a long reply only to join them', async () => {
+  test.each([
+    ['the default codec', {}],
+    ['a version', { version: 'v2' }],
+    ["the codec 'bytes'", { codec: 'bytes' }],
+  ] as const)(
+    'writes the envelope around its one copy of bytes, in a namespace with %s',
+    async (name, options) => {
+      const pages = cache.namespace<Uint8Array>(`room-${name.length}`, { ttl: '1h', ...options });
+      const tags = Array.from({ length: 20 }, (_, i) => `a tag with a long name, number ${i}`);
+      await expectCosts(() => pages.set('k', VALUE, { tags }), 1, 2);
+      expect(Buffer.compare((await pages.get('k'))!, VALUE)).toBe(0);
+    },
+  );
+
+  test("copies what a transaction, an update or a blocking pop reads only to the caller's value", async () => {
+    const allocated = 2 + POOL_ROUNDING;
+    for (const options of [{ as: 'bytes' }, {}] as const) {
+      await cache.set('k', VALUE, options);
+      await expectCosts(() => cache.transaction((t) => t.get('k', options)), allocated, 1);
+      // An update that changes nothing returns a value of its own too.
+      await expectCosts(() => cache.update('k', () => undefined, options), allocated + 1, 1);
+    }
+    const list = cache.list('jobs', { as: 'bytes' });
+    for (let i = 0; i < ROUNDS + 4; i++) await cache.call('RPUSH', 'jobs', VALUE);
+    await expectCosts(() => list.popLeft({ wait: '1s' }), allocated, 1);
+  });
+
+  test("copies the parts of a long reply only to the caller's values", async () => {
     const count = 10;
     await cache.call('RPUSH', 'list', ...Array.from({ length: count }, () => VALUE));
-    const { allocated, copied } = await costsOf(() => cache.call('LRANGE', 'list', 0, -1));
-    // The socket's reads or the pooled messages, and the whole reply.
-    expect(allocated / count).toBeLessThan(2 + MARGIN);
-    expect(copied / count).toBeLessThan(2 + MARGIN);
+    for (const [as, own] of [
+      ['string', 0],
+      ['bytes', 1],
+    ] as const) {
+      const { allocated, copied } = await costsOf(() => cache.call('LRANGE', 'list', 0, -1, { as }));
+      expect(allocated / count).toBeLessThan(1 + own + MARGIN);
+      expect(copied / count).toBeLessThan(1 + own + MARGIN);
+    }
   });
 
   test("expands a compressed value into the caller's buffer, or decodes it from a pooled one", async () => {

@@ -33,12 +33,13 @@ function send(h: GrpcHarness, message: Uint8Array, stream = h.open()): FakeMessa
   return stream;
 }
 
-/** Joins the parts of the stream's first result, as the SDK does. */
+/** Joins the parts of the stream's first result. */
 function wholeResultOf({ writes }: FakeMessageStream): Uint8Array {
   const parts = new ReplyParts();
   for (const message of writes) {
     for (const r = new PipelineResponseReader().reset(message); r.nextResult();)
-      if (parts.take(r)) return r.bytes.subarray(r.valueStart, r.valueEnd);
+      if (parts.take(r))
+        return Buffer.concat([...r.earlierParts, r.bytes.subarray(r.valueStart, r.valueEnd)]);
   }
   throw new Error('the result is incomplete');
 }
