@@ -258,6 +258,9 @@ export class ChaosCluster {
     }
     this.node(place).setFaults({});
     await this.untilReady(place, DISK_FAILED);
+    // The node polls for its faults, so it may have reported ready just before one last write failed.
+    await sleep(RESTART_DELAY_MS);
+    await this.untilReady(place, DISK_FAILED);
   }
 
   /**
