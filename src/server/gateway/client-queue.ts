@@ -360,6 +360,8 @@ export class HeldRequest {
   batchRequestsMax = Infinity;
   /** The shard that first kept the request's batch waiting for too long. */
   slowShard: GroupId | null = null;
+  /** When `slowShard` was last set. */
+  slowAtMs: MonoMs = -Infinity;
   /** The map that `division` is based on. */
   map: ShardMap | null = null;
   division: Round | Indivisible = 'otherKeys';

@@ -209,3 +209,26 @@ test('while a shard has no majority, only the keys of the batches that it was co
     if (lost === PRIMARY) expect(most('lockedKeys')).toBeGreaterThan(0);
   }
 });
+
+test('a long pipeline is batched again soon after its shards were slow', () => {
+  const world = new TransactionWorld(1, 5);
+  world.set('rebalance', 'manual');
+  world.set('limits.requestTimeoutMs', '5000');
+  const leaders = [PARTICIPANT, 2, PRIMARY].map((shard) => world.leaderOf(shard));
+  const via = must(
+    world.cluster.machines.find((machine) => !leaders.includes(machine)),
+    'node',
+  );
+  sendRedis(world, via, sets(500))();
+  world.network.setQuality({ delayMs: [30, 30] });
+  world.run(1000);
+  const startMs = world.loop.now();
+  const replies = sendRedis(world, via, gets(500));
+  world.run(130);
+  world.network.setQuality({ delayMs: [300, 300] });
+  world.run(1500);
+  world.network.setQuality({ delayMs: [30, 30] });
+  expect(replies()).toEqual(times(500, String));
+  // Alone, the reads would take hundreds of round trips.
+  expect(world.loop.now() - startMs).toBeLessThan(5000);
+});

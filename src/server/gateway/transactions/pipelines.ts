@@ -148,7 +148,8 @@ export class Pipelines {
     const shard = held.shards[0] as GroupId;
     // Only a pop that runs by itself can be requeued.
     if (!held.isInOrder || held.mayBeOvertaken || table.has(pendingIndex, Mark.pop)) return null;
-    if (shard === held.slowShard || nowMs - (this.slowShards.get(shard) ?? -Infinity) < SLOW_MS) return null;
+    // If the request ran alone for good, a connection with a backlog would never catch up after its shard has recovered.
+    if (nowMs - Math.max(held.slowAtMs, this.slowShards.get(shard) ?? -Infinity) < SLOW_MS) return null;
     if (isLost(shard) || trials.isTrial(request, 0, request.length, origin.slot)) return null;
     held.part ??= partOf(held);
     if (held.part === 'alone' || bytesOf(held) > BATCH_BYTES_MAX) return null;
@@ -180,7 +181,7 @@ export class Pipelines {
 }
 
 /** Whether a planned request could be sent to one shard, without a transaction. */
-function isInOneShard({ division, home }: HeldRequest): boolean {
+export function isInOneShard({ division, home }: HeldRequest): boolean {
   return typeof division !== 'string' && !isAcrossShards(division) && home === null;
 }
 

@@ -38,7 +38,7 @@ import {
   type TaggedRequest,
   type TransactionCoordinator,
 } from './coordinator.js';
-import { bytesOf, planInBatchOf, TIME_LEFT_MS_MIN, type Pipeline } from './pipelines.js';
+import { bytesOf, isInOneShard, planInBatchOf, TIME_LEFT_MS_MIN, type Pipeline } from './pipelines.js';
 import type { Round } from './plans.js';
 import { Wave } from './wave.js';
 
@@ -408,9 +408,14 @@ export class TransactionRunner {
     if (slowShard !== null) this.deps.slowShards.set(slowShard, this.deps.now());
     for (const held of requests) {
       if (outcome.kind === 'conflict' && !(isRead && isBatch)) held.isOrdered = true;
-      else if (slowShard !== null && held.slowShard === null && held.shards.includes(slowShard))
+      else if (
+        slowShard !== null &&
+        held.shards.includes(slowShard) &&
+        (held.slowShard === null || isInOneShard(held))
+      ) {
         held.slowShard = slowShard;
-      else if (isBatch) held.batchRequestsMax = Math.ceil(requests.length / SPLIT_COUNT);
+        held.slowAtMs = this.deps.now();
+      } else if (isBatch) held.batchRequestsMax = Math.ceil(requests.length / SPLIT_COUNT);
     }
   }
 
