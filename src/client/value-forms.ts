@@ -2,7 +2,7 @@
  * Converts values to stored bytes and back, by default or in the form that `as` selects
  * (docs/design/clients.md#values).
  */
-import { isBytes, QuorateError } from '../foundation/base/index.js';
+import { encodeUtf8, isBytes, QuorateError } from '../foundation/base/index.js';
 import {
   copyWithRoom,
   decodeBareValue,
@@ -18,6 +18,7 @@ import { invalidArgument, readChoice } from './arguments.js';
 import { copyForCall } from './call-bytes.js';
 import { messageOf } from './client-events.js';
 import { decodeValue, encodeJson, encodeValue } from './keys-and-values.js';
+import { isPlainData } from './plain-data.js';
 
 /**
  * Overrides the default encoding, for keys that are shared with other clients.
@@ -116,6 +117,8 @@ export function encodeByType(formats: ValueFormats, value: unknown): CodedValue 
   if (isNumeric && Object.is(parseStoredNumber(String(value)), value))
     return coded('number', encodeValue(String(value)), true);
   if (isBytes(value)) return coded('bytes', copyWithRoom(value), false);
+  if (typeof value === 'object' && value !== null && isPlainData(value))
+    return coded('json', encodeUtf8(JSON.stringify(value)), false);
   return coded('structured', formats.structured.encode(value), false);
 }
 

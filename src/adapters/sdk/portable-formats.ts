@@ -37,7 +37,7 @@ export function structuredFormat(base64: Base64): ValueFormat {
   return {
     encode(value) {
       try {
-        return encoder.encode(escapeSurrogates(stringify(value, reducers)));
+        return encoder.encode(stringify(value, reducers));
       } catch (cause) {
         if (!(cause instanceof DevalueError)) throw cause;
         const advice = 'convert it to plain data, or use a namespace with a custom codec';
@@ -53,9 +53,4 @@ function copyView(view: ArrayBufferView): ArrayBufferView {
   const { buffer, byteOffset, byteLength } = view;
   const View = view.constructor as new (buffer: ArrayBufferLike) => ArrayBufferView;
   return new View(buffer.slice(byteOffset, byteOffset + byteLength));
-}
-
-/** UTF-8 can't represent a lone surrogate, but a JSON escape can. */
-function escapeSurrogates(json: string): string {
-  return json.replace(/\p{Surrogate}/gu, (half) => `\\u${half.charCodeAt(0).toString(16)}`);
 }

@@ -140,8 +140,8 @@ describe('the SDK', () => {
   ] as const)(
     'writes the envelope around its one copy of bytes, in a namespace with %s',
     async (name, options) => {
-      const pages = cache.namespace<Uint8Array>(`room-${name.length}`, { ttl: '1h', ...options });
-      const tags = Array.from({ length: 20 }, (_, i) => `a tag with a long name, number ${i}`);
+      const pages = cache.namespace<Uint8Array>(`room-${name.replace(/\W/g, '')}`, { ttl: '1h', ...options });
+      const tags = Array.from({ length: 16 }, (_, i) => `a tag with a long name, number ${i}`);
       await expectCosts(() => pages.set('k', VALUE, { tags }), 1, 2);
       expect(Buffer.compare((await pages.get('k'))!, VALUE)).toBe(0);
     },

@@ -47,8 +47,8 @@ describe('a value', () => {
     'is rejected if its stored bytes would allocate memory without bounds',
     playing(async (cache) => {
       const payload = new TextEncoder().encode('[["Bytes",1],[2],{"length":3},1000]');
-      // Reuse the envelope of a value whose payload has the same length.
-      await cache.set('k', ['x'.repeat(payload.length - '[[1],""]'.length)]);
+      // Reuse the envelope of a structured value whose payload has the same length.
+      await cache.set('k', ['x'.repeat(payload.length - '[[1,-1],""]'.length), undefined]);
       const stored = (await cache.get('k', { as: 'raw' })) as Uint8Array;
       stored.set(payload, stored.length - payload.length);
       await cache.set('k', stored, { as: 'raw' });
