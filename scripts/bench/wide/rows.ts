@@ -3,6 +3,7 @@ import { UsageError } from '../bench-context.js';
 import { whole } from '../results/report.js';
 import { INTERFACES, type Case, type Interface, type Prepare } from './case.js';
 import { COMMAND_CASES } from './command-cases.js';
+import { COORDINATION_CASES } from './coordination-cases.js';
 import { COPY_CASES } from './copy-cases.js';
 import { SDK_CASES } from './sdk-cases.js';
 import { STRING_CASES } from './string-cases.js';
@@ -15,7 +16,13 @@ export interface RowGroup {
   readonly rows: readonly { readonly name: string; readonly via: Interface; readonly prepare: Prepare }[];
 }
 
-const CASES: readonly Case[] = [...STRING_CASES, ...COMMAND_CASES, ...SDK_CASES, ...COPY_CASES];
+const CASES: readonly Case[] = [
+  ...STRING_CASES,
+  ...COMMAND_CASES,
+  ...SDK_CASES,
+  ...COORDINATION_CASES,
+  ...COPY_CASES,
+];
 
 /** Selects the rows whose names match the pattern. `scale` multiplies the sizes. Throws `UsageError` if there are none. */
 export function selectGroups(pattern: string, scale: number): RowGroup[] {

@@ -14,7 +14,6 @@ const OBJECTS = { unit: 'B', sizes: [200, 20_000], callers: [32] };
 const UNSIZED = { unit: '', sizes: [1], callers: [32] };
 const TTL_SECONDS = 600;
 const TTL = { ttl: 1000 * TTL_SECONDS };
-const UNLOCK_SCRIPT = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('DEL', KEYS[1])`;
 const REPLACE_SCRIPT = `return redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('SET', KEYS[1], ARGV[2]) or 0`;
 
 async function getJson(redis: Redis, key: string): Promise<unknown> {
@@ -120,52 +119,6 @@ export const SDK_CASES: readonly Case[] = [
       async sdk({ sdk }) {
         const keys = await new KeySet().fill((key) => sdk.set(key, 0));
         return () => sdk.update<number>(keys.any(), (old = 0) => old + 1);
-      },
-    },
-  },
-  {
-    name: 'lock',
-    ...UNSIZED,
-    redis:
-      ({ redis }) =>
-      async (key = newKey()) => {
-        await redis.set(key, 'owner', 'EX', 10, 'NX');
-        return redis.eval(UNLOCK_SCRIPT, 1, key, 'owner');
-      },
-    quorate: {
-      sdk:
-        ({ sdk }) =>
-        () =>
-          sdk.withLock(newKey(), () => true),
-    },
-  },
-  {
-    name: 'idempotent',
-    ...UNSIZED,
-    redis:
-      ({ redis }) =>
-      async (key = newKey()) => {
-        await redis.set(key, 'running', 'EX', 10, 'NX');
-        return setJson(redis, key, true);
-      },
-    quorate: {
-      sdk:
-        ({ sdk }) =>
-        () =>
-          sdk.idempotent(newKey(), () => true),
-    },
-  },
-  {
-    name: 'rateLimit',
-    ...UNSIZED,
-    redis({ redis }) {
-      const keys = new KeySet();
-      return (key = keys.any()) => redis.multi().incr(key).expire(key, 60, 'NX').exec();
-    },
-    quorate: {
-      sdk({ sdk }) {
-        const keys = new KeySet();
-        return () => sdk.rateLimit(keys.any(), { limit: 1e9, window: '1m' });
       },
     },
   },
