@@ -12,13 +12,14 @@ import {
   OWNER_DIGITS,
   OWNER_PREFIX,
   QuorateError,
+  SLAB_ITEM_BYTES_MAX,
   SLOT_COUNT,
   slotOfKey,
   type Slot,
 } from '../foundation/base/index.js';
 import type { Entropy } from '../foundation/ports/index.js';
 import { invalidArgument } from './arguments.js';
-import { allocateForCall, SHARED_BYTES_MAX } from './call-bytes.js';
+import { CALL_SLAB } from './call-bytes.js';
 
 /** A string is encoded as UTF-8, and is rejected if it has an unpaired surrogate. A key has at most 65,535 bytes. */
 export type Key = string | Uint8Array;
@@ -51,14 +52,14 @@ export function encodeKey(key: unknown, name = 'key'): Uint8Array {
 /** Like `encodeKey`, for bytes that only a pending call holds (call-bytes.ts). */
 export function encodeCallKey(key: unknown): Uint8Array {
   const isShort = typeof key === 'string' && key.length <= SHORT_TEXT_MAX;
-  return isShort ? encodeShortText(key, allocateForCall(key.length), 'key') : encodeKey(key);
+  return isShort ? encodeShortText(key, CALL_SLAB.allocate(key.length), 'key') : encodeKey(key);
 }
 
 /** Like `encodeValue`, for bytes that only a pending call holds. ASCII text needs no buffer of its own. */
 export function encodeCallValue(value: string | Uint8Array): Uint8Array {
   if (typeof value !== 'string') return value;
-  if (value.length > SHARED_BYTES_MAX) return encodeAnyText(value, 'value');
-  const bytes = allocateForCall(value.length);
+  if (value.length > SLAB_ITEM_BYTES_MAX) return encodeAnyText(value, 'value');
+  const bytes = CALL_SLAB.allocate(value.length);
   return fitsAsUtf8(value, bytes) ? bytes : encodeAnyText(value, 'value');
 }
 

@@ -55,6 +55,8 @@ export function copyBytes(source: Uint8Array, start = 0, end = source.length): U
 
 /** Slabs are small, because a single live copy keeps its whole slab in memory. */
 const SLAB_BYTES = 4 * 1024;
+/** Anything larger gets a buffer of its own. */
+export const SLAB_ITEM_BYTES_MAX = SLAB_BYTES / 4;
 
 /**
  * Allocates small copies from a shared buffer, because allocating a buffer costs as much as running a small command.
@@ -72,7 +74,7 @@ export class Slab {
   }
 
   allocate(count: number): Uint8Array {
-    if (count > SLAB_BYTES / 4) return allocateBytes(count);
+    if (count > SLAB_ITEM_BYTES_MAX) return allocateBytes(count);
     if (this.usedBytes + count > this.bytes.length) {
       this.bytes = allocateBytes(SLAB_BYTES);
       this.usedBytes = 0;
