@@ -26,6 +26,7 @@ import {
 import { secondsOf, type Second } from './seconds.js';
 import {
   groupsServing,
+  incomingVotersDuring,
   votersDuring,
   plansOf,
   leadershipsOf,
@@ -101,11 +102,13 @@ export function rangeReports(
     const { longest, outages } = availability[i] as Availability;
     const groupsDuring = (span: Span): (Voters & { shard: number })[] =>
       groupsServing(range.firstSlot, samples, span).flatMap((shard) =>
-        votersDuring(shard, samples, span).map((voters) => ({
-          ...voters,
-          shard,
-          nodes: voters.nodes.map(placeOf),
-        })),
+        [...votersDuring(shard, samples, span), ...incomingVotersDuring(shard, samples, span)].map(
+          (voters) => ({
+            ...voters,
+            shard,
+            nodes: voters.nodes.map(placeOf),
+          }),
+        ),
       );
     const described = (span: Span): Outage => {
       const groups = groupsDuring(span).map((voters) => ({

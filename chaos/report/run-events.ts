@@ -59,6 +59,32 @@ export function votersDuring(shard: number, samples: readonly Sample[], { fromMs
 }
 
 /**
+ * Returns the voters that the shard was changing to, for the parts of the span in which it may have needed their majority
+ * too. That begins when its leader appends the change, which no sample shows while there is no coordinator. So it counts
+ * from the last sample before the one that shows the change.
+ */
+export function incomingVotersDuring(shard: number, samples: readonly Sample[], span: Span): Voters[] {
+  const seen = samples.flatMap(({ atMs, cluster }) => {
+    const replicas = cluster?.shards.find(({ id }) => id === shard)?.replicas;
+    if (cluster === null || replicas === undefined) return [];
+    const nodes = new Set(replicas.filter(({ isLearner }) => !isLearner).map(({ node }) => node));
+    const listed = [...nodes].join();
+    for (const { group, phase, add, drop } of cluster.plans.flatMap(({ moves }) => moves)) {
+      if (group !== shard || phase !== 'switching') continue;
+      for (const { node } of drop) nodes.delete(node);
+      for (const { node } of add) nodes.add(node);
+    }
+    return [{ atMs, listed, nodes: [...nodes] }];
+  });
+  return seen.flatMap(({ atMs, nodes }, i): Voters[] => {
+    const previous = seen[i - 1];
+    if (previous === undefined || previous.listed === nodes.join()) return [];
+    const [fromMs, untilMs] = [Math.max(previous.atMs, span.fromMs), Math.min(atMs, span.untilMs)];
+    return fromMs < untilMs ? [{ nodes, fromMs, untilMs }] : [];
+  });
+}
+
+/**
  * Returns the groups that a write to a slot may have needed during the span. This is normally just the slot's shard.
  * During a slot migration of the slot, it is the source, the target and the meta group. The samples just before and
  * after the span count too.

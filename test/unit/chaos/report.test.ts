@@ -171,6 +171,28 @@ test("learners don't count toward a shard's majority", () => {
   expect(votersDuring(1, samples, { fromMs: 0, untilMs: 1 })).toMatchObject([{ nodes: [1, 3] }]);
 });
 
+test('a shard that is changing its voters needs the majority of the new ones too', () => {
+  const places = new Map([1, 2, 3, 4].map((node) => [node, node]));
+  /** The shards are on the nodes 1 to 3, and shard 1 moves from node 1 to node 4. The nodes 2 and 4 are down. */
+  const problems = (...phases: (string | null)[]): readonly string[] => {
+    const samples = phases.map((phase, i) => ({
+      atMs: i * 10_000,
+      cluster:
+        phase === null ? null : makeCluster({ plans: [makePlan(1, { moves: [makeMove(1, { phase })] })] }),
+    }));
+    const history = { operations: [] } as unknown as History;
+    const watch = { samples, usage: [], places };
+    const run = { history, ranges: [{ firstSlot: 0, lastSlot: 99 }], durationMs: 20_000, watch };
+    const played = [2, 4].map((node) => ({ kind: 'kill', node, fromMs: 0, untilMs: 20_000 }));
+    return checkAvailability(rangeReports(run, played), NO_CPU_RECORD).problems;
+  };
+  expect(problems('catching_up', null, 'switching')).toEqual([]);
+  expect(problems('catching_up', null, 'catching_up')).toEqual([expect.stringContaining('for 20 s')]);
+  expect(problems('catching_up', 'catching_up', 'catching_up', 'switching')).toEqual([
+    expect.stringContaining('for 20 s'),
+  ]);
+});
+
 test('a lost majority excuses an outage only while it lasts, and for five seconds afterward', () => {
   const places = new Map([1, 2, 3].map((node) => [node, node]));
   const watch = { samples: [{ atMs: 0, cluster: makeCluster() }], usage: [], places };
