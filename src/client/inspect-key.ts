@@ -10,7 +10,8 @@ import { isWrongType } from './connections/operation.js';
 import { keyInfoCall, type ValueWithMeta } from './keys/operations.js';
 import type { Key } from './keys-and-values.js';
 import { decodeLatestEntry, EntryKind } from '../foundation/cache-codec/index.js';
-import { payloadOf } from './value-forms.js';
+import { holdsPlainData } from './plain-data.js';
+import { decodeInForm, payloadOf } from './value-forms.js';
 import { checkTag, markerKey, type TagState } from './keys/tags.js';
 import type { WatchEvent } from './watch/key-watch.js';
 
@@ -223,7 +224,9 @@ async function inspectEntry(
     versions,
     payload,
     decode: () =>
-      codec === 'msgpack' || codec === 'structured' ? { value: formats[codec].decode(payload()) } : null,
+      codec === 'msgpack' || codec === 'structured' || (codec === 'json' && holdsPlainData(codec, payload()))
+        ? { value: decodeInForm(formats, entry, undefined) }
+        : null,
   };
 }
 

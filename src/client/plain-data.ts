@@ -1,10 +1,26 @@
-/** Decides whether the default encoding can use JSON, which is several times as fast as the structured format. */
+/**
+ * The default encoding stores plain data as JSON, which is several times as fast as the structured format. Its codec is
+ * `json`, which every release reads. A leading tab tells it from JSON that the caller chose, and may also read as text.
+ */
+import { encodeUtf8 } from '../foundation/base/index.js';
 import { isPlainObject } from './keys-and-values.js';
 
 const DEPTH_MAX = 100;
+const MARK = '\t';
+
+/** Returns null if the value isn't plain data. */
+export function encodePlainData(value: unknown): Uint8Array | null {
+  const isPlain = typeof value === 'object' && value !== null && isPlainData(value, new Set(), 0);
+  return isPlain ? encodeUtf8(MARK + JSON.stringify(value)) : null;
+}
+
+/** Whether `encodePlainData` wrote this uncompressed payload. */
+export function holdsPlainData(codec: string, payload: Uint8Array): boolean {
+  return codec === 'json' && payload[0] === MARK.charCodeAt(0);
+}
 
 /** Whether `JSON.parse` would return exactly this value, in which no object occurs twice. */
-export function isPlainData(value: unknown, seen = new Set<object>(), depth = 0): boolean {
+function isPlainData(value: unknown, seen: Set<object>, depth: number): boolean {
   if (typeof value === 'string' || typeof value === 'boolean' || value === null) return true;
   if (typeof value === 'number') return Number.isFinite(value) && !Object.is(value, -0);
   if (typeof value !== 'object' || depth > DEPTH_MAX || seen.has(value) || 'toJSON' in value) return false;

@@ -2,7 +2,7 @@
  * Converts values to stored bytes and back, by default or in the form that `as` selects
  * (docs/design/clients.md#values).
  */
-import { encodeUtf8, isBytes, QuorateError } from '../foundation/base/index.js';
+import { isBytes, QuorateError } from '../foundation/base/index.js';
 import {
   copyWithRoom,
   decodeBareValue,
@@ -18,7 +18,7 @@ import { invalidArgument, readChoice } from './arguments.js';
 import { copyForCall } from './call-bytes.js';
 import { messageOf } from './client-events.js';
 import { decodeValue, encodeJson, encodeValue } from './keys-and-values.js';
-import { isPlainData } from './plain-data.js';
+import { encodePlainData, holdsPlainData } from './plain-data.js';
 
 /**
  * Overrides the default encoding, for keys that are shared with other clients.
@@ -117,8 +117,8 @@ export function encodeByType(formats: ValueFormats, value: unknown): CodedValue 
   if (isNumeric && Object.is(parseStoredNumber(String(value)), value))
     return coded('number', encodeValue(String(value)), true);
   if (isBytes(value)) return coded('bytes', copyWithRoom(value), false);
-  if (typeof value === 'object' && value !== null && isPlainData(value))
-    return coded('json', encodeUtf8(JSON.stringify(value)), false);
+  const json = encodePlainData(value);
+  if (json !== null) return coded('json', json, false);
   return coded('structured', formats.structured.encode(value), false);
 }
 
@@ -147,18 +147,23 @@ export function decodeInForm(formats: ValueFormats, entry: CodedValue, form: Val
   const { codec } = entry;
   try {
     const payload = payloadOf(formats, entry);
+    if (holdsPlainData(codec, payload)) return inForm(decodeBare(payload, 'json'), form);
     if (BARE_CODECS.includes(codec)) return decodeBare(payload, form ?? FORMS.find((name) => name === codec));
     if (codec !== 'structured' && codec !== 'msgpack')
       throw new TypeError(
         `it was written with the codec '${codec}'; read it through a namespace with that codec`,
       );
-    const value = formats[codec].decode(payload);
-    if (form === undefined || form === 'json') return value;
-    if (form === 'string' ? typeof value === 'string' : isBytes(value)) return value;
-    throw new TypeError(`it wasn't written as ${form === 'string' ? 'a string' : 'bytes'}`);
+    return inForm(formats[codec].decode(payload), form);
   } catch (cause) {
     throw unreadable(cause);
   }
+}
+
+/** Checks a value whose codec has recorded its type. */
+function inForm(value: unknown, form: ValueForm | undefined): unknown {
+  if (form === undefined || form === 'json') return value;
+  if (form === 'string' ? typeof value === 'string' : isBytes(value)) return value;
+  throw new TypeError(`it wasn't written as ${form === 'string' ? 'a string' : 'bytes'}`);
 }
 
 /** Whether `decodeInForm` parses a payload of this codec as JSON. */

@@ -88,7 +88,7 @@ function whyNoValue({ kind, tags }: InspectedEntry): string | null {
 }
 
 /**
- * Formats a value of the `msgpack` or `structured` codec as JSON if that is lossless, otherwise in JavaScript notation.
+ * Formats a value of `msgpack` or the default encoding as JSON if that is lossless, otherwise in JavaScript notation.
  * For any other codec, returns the codec's output unchanged.
  */
 function readableValue(entry: InspectedEntry): Uint8Array {

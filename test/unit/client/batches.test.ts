@@ -96,7 +96,7 @@ describe('a multi-key call', () => {
     void client.setMany([...entries(20_000), ['last', row]]);
     row.n = 2;
     await world.run(500);
-    expect(world.cluster.store.get('last')?.value).toBe('{"n":1}');
+    expect(world.cluster.store.get('last')?.value).toBe('\t{"n":1}');
   });
 
   it('lets a call on another key pass the items that wait for their turn', async () => {

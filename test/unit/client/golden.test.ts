@@ -78,7 +78,7 @@ it.each([
   [2n ** 63n - 1n, Buffer.from('9223372036854775807').toHex()],
   ['42', 'ff511206737472696e6732023432'],
   [Uint8Array.of(1), 'ff5112056279746573320101'],
-  [{ a: 1 }, 'ff5112046a736f6e32077b2261223a317d'],
+  [{ a: 1 }, 'ff5112046a736f6e3208097b2261223a317d'],
   [null, 'ff51120a7374727563747572656432065b6e756c6c5d'],
 ])('the default encoding of %s, which the console can decode', async (value, hex) => {
   expect(Buffer.from(toStored(valueFormats, value, undefined)).toHex()).toBe(hex);

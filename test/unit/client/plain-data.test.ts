@@ -4,7 +4,7 @@ import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
-import { decodeInForm, encodeByType } from '../../../src/client/value-forms.js';
+import { decodeInForm, encodeByType, encodeInForm } from '../../../src/client/value-forms.js';
 
 const shared = { a: 1 };
 const cycle: unknown[] = [];
@@ -50,6 +50,17 @@ test.each([
   const { codec, read } = roundTrip(value);
   expect([codec, isDeepStrictEqual(read, value)]).toEqual(['structured', true]);
 });
+
+test.each(['string', 'bytes'] as const)(
+  "an object can't be read as %s, unless it was written as JSON",
+  (form) => {
+    expect(() => decodeInForm(valueFormats, encodeByType(valueFormats, shared), form)).toThrow(
+      "wasn't written as",
+    );
+    const json = decodeInForm(valueFormats, encodeInForm(valueFormats, shared, 'json'), form) as string;
+    expect(Buffer.from(json).toString()).toBe('{"a":1}');
+  },
+);
 
 test('an object that occurs twice is still one object', () => {
   const [first, second] = roundTrip([shared, shared]).read as unknown[];
