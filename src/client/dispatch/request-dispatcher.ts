@@ -20,6 +20,7 @@ import {
   ERROR_REASONS,
   isInMemory,
   KnownAddress,
+  lengthOfPieces,
   QuorateError,
   reasonFromNumber,
   type MonoMs,
@@ -585,7 +586,7 @@ export class RequestDispatcher {
     }
     const queue = queues.queueOf(pendingIndex);
     const session = queues.table.sessionOf(pendingIndex);
-    const valueBytes = reader.valueEnd - reader.valueStart;
+    const valueBytes = lengthOfPieces(reader.earlierParts) + reader.valueEnd - reader.valueStart;
     queue.failures = 0;
     const operation = this.releaseCompleted(pendingIndex, link);
     if (isRead(operation)) link.windows.noteValue(valueBytes);
