@@ -16,9 +16,9 @@ export class Backoff {
 
   constructor(private readonly electionTicks: number) {}
 
-  /** The first term after a settled leader has the usual timeouts, and each further term doubles them. */
-  onNewTerm(): void {
-    if (!this.isSettled) this.factor = Math.min(2 * this.factor, FACTOR_MAX);
+  /** A term that has committed nothing doubles the timeouts, unless the replica has only just started. */
+  onTermEnded(hasCommitted: boolean): void {
+    if (!this.isSettled && !hasCommitted) this.factor = Math.min(2 * this.factor, FACTOR_MAX);
     this.isSettled = false;
     this.ticksWithLeader = 0;
   }

@@ -22,10 +22,10 @@ export function becomeFollower(state: RaftState, term: Term, leader: ReplicaId):
   const isTransition = term > state.term || (!wasFollower && state.role !== 'precandidate');
   if (term > state.term) {
     assert(Number.isSafeInteger(term), `invalid term ${term}`);
+    endTerm(state);
     state.term = term;
     state.vote = 0;
     state.campaignOrdered = false;
-    state.backoff.onNewTerm();
   }
   const wasLeader = state.role === 'leader';
   state.role = 'follower';
@@ -53,6 +53,10 @@ export function loseLeader(state: RaftState, timeoutTicks: number): void {
   state.electionTimeout = timeoutTicks;
 }
 
+function endTerm({ backoff, log, term }: RaftState): void {
+  backoff.onTermEnded(log.termAt(log.commit) === term);
+}
+
 function becomePrecandidate(state: RaftState): void {
   assert(state.role !== 'leader', 'a leader cannot campaign');
   state.role = 'precandidate';
@@ -68,9 +72,9 @@ function becomeCandidate(state: RaftState): void {
   state.role = 'candidate';
   state.forgetLeader(0);
   state.leader = 0;
+  endTerm(state);
   state.term++;
   state.campaignOrdered = false;
-  state.backoff.onNewTerm();
   // This vote counts only once it is durable (`handlePersisted`), so that a crash can't lead to two votes in one term.
   state.vote = state.id;
   state.votes.clear();
