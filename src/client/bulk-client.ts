@@ -725,10 +725,10 @@ export class BulkClient {
   ): Promise<T> {
     const call = new Call(OperationKind.transaction, key, read);
     call.database = steps.length === 0 ? UNPLACED : (fields.database ?? 0);
-    call.value = concatBytes([
+    call.value = [
       steps,
       TRANSACTION_COMPARISONS.encode({ ...fields, clusterId: this.clusterId, isBatch: true }),
-    ]);
+    ];
     return this.run(call);
   }
 

@@ -16,6 +16,7 @@ import {
   SLOT_COUNT,
   slotOfKey,
   type Slot,
+  type Pieced,
 } from '../foundation/base/index.js';
 import type { Entropy } from '../foundation/ports/index.js';
 import { invalidArgument } from './arguments.js';
@@ -56,7 +57,7 @@ export function encodeCallKey(key: unknown): Uint8Array {
 }
 
 /** Like `encodeValue`, for bytes that only a pending call holds. ASCII text needs no buffer of its own. */
-export function encodeCallValue(value: string | Uint8Array): Uint8Array {
+export function encodeCallValue(value: string | Pieced): Pieced {
   if (typeof value !== 'string') return value;
   if (value.length > SLAB_ITEM_BYTES_MAX) return encodeAnyText(value, 'value');
   const bytes = CALL_SLAB.allocate(value.length);

@@ -2,12 +2,11 @@
  * Converts values to stored bytes and back, by default or in the form that `as` selects
  * (docs/design/clients.md#values).
  */
-import { isBytes, QuorateError } from '../foundation/base/index.js';
+import { copyBytes, isBytes, QuorateError, type Pieced } from '../foundation/base/index.js';
 import {
-  copyWithRoom,
   decodeBareValue,
-  encodeEnvelope,
   EntryKind,
+  envelopePieces,
   hasEnvelope,
   INFLATED_BYTES_MAX,
   parseStoredNumber,
@@ -58,17 +57,16 @@ export function toStored(
   value: unknown,
   form: ValueForm | undefined,
   name = 'value',
-): string | Uint8Array {
+): string | Pieced {
   if (form === undefined && typeof value === 'string' && isBareString(value)) return value;
   if (form === 'bytes' && isBytes(value) && !hasEnvelope(value)) return copyForCall(value);
-  // Writing the envelope copies the bytes.
   const {
     codec,
     isCompressed,
     payload,
     mayOmitEnvelope = false,
   } = (form ?? 'bytes') === 'bytes' && isBytes(value)
-    ? coded('bytes', value, false)
+    ? coded('bytes', copyForCall(value), false)
     : encodeInForm(formats, value, form, name);
   if (form === 'raw') return payload;
   // Adding fields to a spread object would take longer than the rest of the call.
@@ -104,7 +102,7 @@ export function encodeInForm(
 export function encodeBare(value: unknown, form: ValueForm, name: string): Uint8Array {
   if (form === 'json') return encodeJson(value, name);
   if (form === 'string' && typeof value === 'string') return encodeValue(value, name);
-  if (form !== 'string' && isBytes(value)) return copyWithRoom(value);
+  if (form !== 'string' && isBytes(value)) return copyBytes(value);
   const type = form === 'string' ? 'a string' : 'a Uint8Array';
   throw invalidArgument(name, value, `${type}, because the \`as\` option is '${form}'`);
 }
@@ -116,16 +114,16 @@ export function encodeByType(formats: ValueFormats, value: unknown): CodedValue 
   const isNumeric = typeof value === 'number' || typeof value === 'bigint';
   if (isNumeric && Object.is(parseStoredNumber(String(value)), value))
     return coded('number', encodeValue(String(value)), true);
-  if (isBytes(value)) return coded('bytes', copyWithRoom(value), false);
+  if (isBytes(value)) return coded('bytes', copyBytes(value), false);
   const json = encodePlainData(value);
   if (json !== null) return coded('json', json, false);
   return coded('structured', formats.structured.encode(value), false);
 }
 
-export function encodeEntry(entry: StoredEntry & CodedValue): Uint8Array {
+export function encodeEntry(entry: StoredEntry & CodedValue): Pieced {
   const { kind, isCompressed, staleMs, tags, payload, mayOmitEnvelope = false } = entry;
   const needsFields = kind !== EntryKind.value || isCompressed || staleMs > 0 || tags.length > 0;
-  return mayOmitEnvelope && !needsFields && !hasEnvelope(payload) ? payload : encodeEnvelope(entry);
+  return mayOmitEnvelope && !needsFields && !hasEnvelope(payload) ? payload : envelopePieces(entry);
 }
 
 /** Decodes bytes that have no envelope. The result shares no memory with them. Throws WRONG_TYPE. */

@@ -6,9 +6,9 @@ import {
   decodeLatestEntry,
   decodeShapes,
   encodeEnvelope,
-  encodeShapes,
   EntryKind,
   INFLATED_BYTES_MAX,
+  shapePieces,
 } from '../../foundation/cache-codec/index.js';
 import type { ValueFormat } from '../../foundation/ports/index.js';
 import { msgpackFormat, structuredFormat } from './portable-formats.js';
@@ -88,7 +88,7 @@ export async function openSdkPayload(stored: Uint8Array): Promise<SdkPayload> {
   const wrap = (payload: Uint8Array): Uint8Array =>
     shape === undefined
       ? encodeEnvelope({ ...entry, payload })
-      : encodeShapes([{ ...shape, entry: { ...entry, payload } }]);
+      : concatBytes(shapePieces([{ ...shape, entry: { ...entry, payload } }]));
   const replace = async (payload: Uint8Array): Promise<Uint8Array> => {
     decodePayload(entry.codec, payload);
     return wrap(entry.isCompressed ? await deflate(payload) : payload);

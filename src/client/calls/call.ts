@@ -1,5 +1,5 @@
 /** One call of the public API: the operation for the dispatcher, and the promise that its response settles. */
-import { EMPTY_BYTES, QuorateError } from '../../foundation/base/index.js';
+import { EMPTY_BYTES, QuorateError, type Pieced } from '../../foundation/base/index.js';
 import {
   CacheExpiryKind,
   CacheSetCondition,
@@ -32,8 +32,7 @@ export class Call<T> implements ClientOperation {
   database = 0;
   otherKeys = NO_KEYS;
   listsAllKeys = false;
-  value: Uint8Array = EMPTY_BYTES;
-  steps: readonly Uint8Array[] | undefined = undefined;
+  value: Pieced = EMPTY_BYTES;
   expiryKind: CacheExpiryKind = CacheExpiryKind.none;
   expiryMs = 0;
   condition: CacheSetCondition = CacheSetCondition.none;

@@ -1,5 +1,12 @@
 /** Compresses the values that the client sends, and expands those that it receives (docs/design/clients.md#compressed-values). */
-import { BUFFERS, ByteWriter, equalBytes, isMarkerKey } from '../../foundation/base/index.js';
+import {
+  BUFFERS,
+  ByteWriter,
+  equalBytes,
+  isMarkerKey,
+  piecedLength,
+  piecesOf,
+} from '../../foundation/base/index.js';
 import {
   compress,
   COMPRESSED_BYTES_MIN,
@@ -31,13 +38,13 @@ export class ValueCompressor {
   /** Returns the operation's compressed value, which the caller gives to `BUFFERS`, or null if it is sent plain. */
   compressedValueOf(operation: ClientOperation, { plainPrefixes }: RouteTable): Uint8Array | null {
     const { kind, key, value } = operation;
-    const { length } = value;
+    const length = piecedLength(value);
     if (length < COMPRESSED_BYTES_MIN || length > Math.min(SENT_COMPRESSED_BYTES_MAX, this.turnBytesLeft))
       return null;
     if (kind !== OperationKind.set && kind !== OperationKind.compareAndSet) return null;
     if (operation.staysPlain === true || isMarkerKey(key, 0, key.length)) return null;
     if (plainPrefixes.some((prefix) => equalBytes(key.subarray(0, prefix.length), prefix))) return null;
-    if (!mayCompress(value)) return null;
+    if (!piecesOf(value).some((piece) => mayCompress(piece))) return null;
     const w = new ByteWriter(0, BUFFERS);
     w.reserve(length);
     this.turnBytesLeft -= length;

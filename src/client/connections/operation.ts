@@ -7,10 +7,11 @@ import {
   assert,
   ERROR_REASONS,
   isLackOfMemory,
-  lengthOfPieces,
+  piecedLength,
   QuorateError,
   reasonFromNumber,
   type ErrorReason,
+  type Pieced,
 } from '../../foundation/base/index.js';
 import {
   isReadKind,
@@ -61,9 +62,7 @@ export interface ClientOperation {
   /** Set for a transaction or a `call` that is known to use no keys but `key` and `otherKeys`. */
   readonly listsAllKeys?: boolean;
   /** The value to write. For a transaction, a scan or a `call` (any Redis command), this is the encoded message. */
-  readonly value: Uint8Array;
-  /** A transaction's encoded steps, which precede `value` in its message. */
-  readonly steps?: readonly Uint8Array[] | undefined;
+  readonly value: Pieced;
   readonly expiryKind: CacheExpiryKind;
   readonly expiryMs: number;
   readonly condition: CacheSetCondition;
@@ -156,10 +155,7 @@ export function dependsOnCluster({ kind, expectedVersion }: ClientOperation): bo
 const OPERATION_OVERHEAD_BYTES = 64;
 
 export function operationBytes(operation: ClientOperation): number {
-  const { key, value, steps } = operation;
-  return (
-    key.length + value.length + (steps === undefined ? 0 : lengthOfPieces(steps)) + OPERATION_OVERHEAD_BYTES
-  );
+  return operation.key.length + piecedLength(operation.value) + OPERATION_OVERHEAD_BYTES;
 }
 
 /** Writes the operation to a message, with this ID. `compressed` replaces its value. */
@@ -201,7 +197,7 @@ export function writeOperation(
     case OperationKind.scan:
     case OperationKind.clear:
     case OperationKind.call:
-      w.ofShard(id, key, kind, value, operation.steps);
+      w.ofShard(id, key, kind, value);
       return;
     case OperationKind.none:
       assert(false, 'an operation has a kind');

@@ -2,8 +2,8 @@
  * Optimistic transactions. The application's function reads keys and queues writes. The cluster then applies all writes
  * atomically, provided that none of the keys that were read have changed. Otherwise the function runs again.
  */
-import { QuorateError } from '../../foundation/base/index.js';
-import { EntryKind, type StoredEntry } from '../../foundation/cache-codec/index.js';
+import { isInPieces, QuorateError, type Pieced } from '../../foundation/base/index.js';
+import { EntryKind, envelopeLengthOf, type StoredEntry } from '../../foundation/cache-codec/index.js';
 import { runCallback } from '../calls/call-errors.js';
 import type { Call } from '../calls/call.js';
 import {
@@ -199,10 +199,17 @@ function readFound(deps: ClientDeps, key: Uint8Array, options: CallOptions | und
   return deps.runner.run('getEntry', call, () => liveCall(deps, key, call, FOUND_READER));
 }
 
+/** `stored` is a result of `toStored`. */
+function writtenEntryOf(stored: Pieced): StoredEntry {
+  if (!isInPieces(stored)) return parseEntry(stored);
+  const [head, payload] = stored as [Uint8Array, Uint8Array];
+  return { ...parseEntry(head.subarray(0, envelopeLengthOf(head))), payload };
+}
+
 /** One run of the application's function. Its maps are indexed by hex-encoded keys. */
 class Attempt implements Transaction {
   private readonly reads = new Map<string, { key: Uint8Array; found: Promise<Found> }>();
-  private readonly written = new Map<string, Uint8Array | null>();
+  private readonly written = new Map<string, Pieced | null>();
   private readonly steps: Call<unknown>[] = [];
   private isFinished = false;
   /** The cluster that served the first read. */
@@ -219,7 +226,7 @@ class Attempt implements Transaction {
     const bytes = encodeKey(key);
     const id = this.idOf(bytes);
     const written = this.written.get(id);
-    let entry = written && parseEntry(written);
+    let entry = written && writtenEntryOf(written);
     if (entry === undefined) {
       const read = this.reads.get(id) ?? { key: bytes, found: readFound(this.deps, bytes, this.options) };
       this.reads.set(id, read);

@@ -1,5 +1,5 @@
 /** Implements the client's key-value methods, which key-client.ts documents. */
-import type { QuorateError } from '../../foundation/base/index.js';
+import type { Pieced, QuorateError } from '../../foundation/base/index.js';
 import { CacheSetCondition } from '../../foundation/cache-codec/index.js';
 import { checkOptions, invalidArgument, listOf, type Duration } from '../arguments.js';
 import { BatchError, type ItemResult } from '../calls/batch-call.js';
@@ -223,8 +223,7 @@ export class KeyOperations implements KeyClient {
       return {
         keys,
         invalid,
-        callOf: (index) =>
-          setCall(keys[index] as Key, values[index] as Uint8Array | string, expiry, readWritten),
+        callOf: (index) => setCall(keys[index] as Key, values[index] as string | Pieced, expiry, readWritten),
       };
     });
   }
@@ -250,7 +249,7 @@ export class KeyOperations implements KeyClient {
     }
   }
 
-  private encode(value: unknown, options: FormOptions | undefined, name?: string): string | Uint8Array {
+  private encode(value: unknown, options: FormOptions | undefined, name?: string): string | Pieced {
     return toStored(this.deps.formats, value, readForm(options?.as), name);
   }
 

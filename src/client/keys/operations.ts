@@ -8,6 +8,7 @@ import {
   QuorateError,
   staysPlain,
   UNPLACED,
+  type Pieced,
   type ScanRange,
   type Slot,
 } from '../../foundation/base/index.js';
@@ -92,7 +93,7 @@ export function keyInfoCall(key: Key): Call<(KeyInfo & Omit<ValueWithMeta<never>
 
 export function setCall<T>(
   key: Key,
-  value: string | Uint8Array,
+  value: string | Pieced,
   expiry: ExpiryOptions | undefined,
   read: ReplyReader<T>,
   condition: CacheSetCondition = CacheSetCondition.none,
@@ -108,7 +109,7 @@ export function setCall<T>(
 export function compareAndSetCall(
   key: Key,
   version: number,
-  value: string | Uint8Array,
+  value: string | Pieced,
   expiry?: ExpiryOptions,
 ): Call<Applied> {
   const call = new Call(OperationKind.compareAndSet, encodeCallKey(key), readApplied);
@@ -242,10 +243,10 @@ export function transactionCall<const Steps extends readonly Call<unknown>[]>(
   });
   call.otherKeys = steps.map((step) => step.key).filter((other) => !equalBytes(other, key));
   call.listsAllKeys = !steps.some(hasUnknownKeys);
-  call.steps = PipelineRequestWriter.piecesOf((writer) => {
+  const pieces = PipelineRequestWriter.piecesOf((writer) => {
     for (const [id, step] of steps.entries()) writeOperation(writer, id, step);
   });
-  call.value = TRANSACTION_COMPARISONS.encode({ comparisons });
+  call.value = [...pieces, TRANSACTION_COMPARISONS.encode({ comparisons })];
   return call;
 }
 

@@ -17,7 +17,7 @@ import { sharedDeadlineIfGiven } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
 import type { CallOptions } from '../client-options.js';
 import { encodeEntry } from '../value-forms.js';
-import { compareAndSetCall, readBytes, readWithMetaCall, touchCall, transactionCall } from './operations.js';
+import { compareAndSetCall, keepBytes, readWithMetaCall, touchCall, transactionCall } from './operations.js';
 import { takeGenerations } from './tags.js';
 
 /** Concurrent changes of the TTL conflict only until one of them has dropped the other shape. */
@@ -79,7 +79,7 @@ async function separateShape(
 ): Promise<boolean> {
   const hadExpired = oldTtlMs <= staleMs;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
-    const found = await runner.run('getEntry', options, () => readWithMetaCall(key, undefined, readBytes));
+    const found = await runner.run('getEntry', options, () => readWithMetaCall(key, undefined, keepBytes));
     if (found === null || !hasEnvelope(found.value)) return true;
     const { value: bytes, version } = found;
     const own = decodeShapes(bytes, decodeEntry(bytes)).find((shape) => shape.version === '')?.entry;

@@ -7,7 +7,7 @@ import {
   copyBytes,
   decodeUtf8,
   EMPTY_BYTES,
-  equalBytes,
+  equalsPieced,
   QuorateError,
 } from '../../foundation/base/index.js';
 import type { Comparison, StoredEntry } from '../../foundation/cache-codec/index.js';
@@ -28,7 +28,7 @@ import {
   touchCall,
   deleteCall,
   holdBytes,
-  readBytes,
+  keepBytes,
   readWithMetaCall,
   readWritten,
   setCall,
@@ -527,9 +527,9 @@ export class EntryStore {
   ): Promise<void> {
     const { runner } = this.deps;
     const found = await runner.run('getEntry', options, () =>
-      readWithMetaCall(fullKey, undefined, readBytes),
+      readWithMetaCall(fullKey, undefined, keepBytes),
     );
-    if (found === null || !equalBytes(found.value, bytesOf(draft, this.version))) return;
+    if (found === null || !equalsPieced(found.value, bytesOf(draft, this.version))) return;
     const comparisons = [{ key: fullKey, version: found.version }];
     await runner.run('set', options, () =>
       transactionCall(comparisons, [this.setCallOf(fullKey, shortened(draft, grantedMs))]),

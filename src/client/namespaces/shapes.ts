@@ -6,14 +6,14 @@
  * they write. EXPIRE moves both shapes' lifetimes by the same amount, and so does a `touch` that is interrupted after
  * its first step (../keys/ttl-changes.ts).
  */
-import { EMPTY_BYTES, QuorateError } from '../../foundation/base/index.js';
+import { EMPTY_BYTES, QuorateError, type Pieced } from '../../foundation/base/index.js';
 import {
   decodeEntry,
   decodeShapes,
-  encodeShapes,
   EntryKind,
   ENVELOPE_BYTES_MAX,
   SHARED_TAGS_MAX,
+  shapePieces,
   sharedTagsOf,
   STORED_ENTRY,
   type Shape,
@@ -131,7 +131,7 @@ function canShare(a: readonly StoredTag[], b: readonly StoredTag[]): boolean {
   return agree && tags.length <= SHARED_TAGS_MAX && STORED_ENTRY.encode({ tags }).length <= TAG_BYTES_MAX;
 }
 
-export function bytesOf(draft: Draft, version: string): Uint8Array {
+export function bytesOf(draft: Draft, version: string): Pieced {
   const { coded, tags, other = null } = draft;
   const kind = coded === null ? EntryKind.nothing : EntryKind.value;
   const { codec, isCompressed, payload, mayOmitEnvelope = false }: CodedValue = coded ?? NOTHING;
@@ -140,9 +140,9 @@ export function bytesOf(draft: Draft, version: string): Uint8Array {
   const staleMsOf = (freshMs: number): number => (freshMs >= ttlMs ? 1 : ttlMs - freshMs);
   const staleMs = other === null ? draft.staleMs : staleMsOf(draft.freshMs);
   const entry = { codec, isCompressed, payload, mayOmitEnvelope, kind, staleMs, tags };
-  if (other === null) return version === '' ? encodeEntry(entry) : encodeShapes([{ version, entry }]);
+  if (other === null) return version === '' ? encodeEntry(entry) : shapePieces([{ version, entry }]);
   const kept = { version: other.version, entry: { ...other.entry, staleMs: staleMsOf(other.freshMs) } };
-  return encodeShapes([{ version, entry }, kept]);
+  return shapePieces([{ version, entry }, kept]);
 }
 
 export function keyTtlOf({ freshMs, staleMs, other = null }: Draft): number {

@@ -1,7 +1,6 @@
 /** Converts a namespace's values to bytes and back, applying its schema, codec and compression. */
-import { equalBytes, isBytes, QuorateError } from '../../foundation/base/index.js';
+import { copyBytes, equalBytes, isBytes, QuorateError } from '../../foundation/base/index.js';
 import {
-  copyWithRoom,
   EntryKind,
   INFLATED_BYTES_MAX,
   STORED_ENTRY,
@@ -56,7 +55,7 @@ const JSON_FORMAT: ValueFormat = {
 const BYTES_FORMAT: ValueFormat = {
   encode: (value) => {
     if (!isBytes(value)) throw new TypeError('the value is not a Uint8Array');
-    return copyWithRoom(value);
+    return copyBytes(value);
   },
   decode: (bytes) => new Uint8Array(bytes),
 };
@@ -165,7 +164,7 @@ export class ValueCoder {
       const bytes = this.format.encode(value);
       if (!isBytes(bytes)) throw new TypeError("encode() didn't return a Uint8Array");
       // A custom codec may reuse its buffer.
-      const payload = typeof this.options.codec === 'string' ? bytes : copyWithRoom(bytes);
+      const payload = typeof this.options.codec === 'string' ? bytes : copyBytes(bytes);
       return { codec, isCompressed: false, payload, mayOmitEnvelope: codec === 'json' || codec === 'bytes' };
     } catch (cause) {
       throw refused(`the codec '${codec}' can't store it: ${messageOf(cause)}`, cause);

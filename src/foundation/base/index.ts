@@ -49,5 +49,6 @@ export * from './trend.js';
 export * from './small-nodes.js';
 export * from './work-limits.js';
 export * from './listener-limits.js';
+export * from './pieces.js';
 export { MemoryPressure } from './memory-pressure.js';
 export { shownKeyName, type KeyVisibility } from './shown-key.js';

@@ -11,6 +11,5 @@ export * from './pipeline-requests.js';
 export * from './pipeline-responses.js';
 export * from './range-scan.js';
 export * from './reply.js';
-export { copyWithRoom } from './spare-room.js';
 export * from './stored-shapes.js';
 export * from './stored-value.js';

@@ -3,7 +3,15 @@
  * the operations in a `TransactionOperation`, which all have the same layout. Unlike generated code, they don't
  * allocate per operation.
  */
-import { assert, EMPTY_BYTES, lengthOfPieces, type BufferPool } from '../base/index.js';
+import {
+  assert,
+  EMPTY_BYTES,
+  piecedLength,
+  piecesOf,
+  putPieced,
+  type BufferPool,
+  type Pieced,
+} from '../base/index.js';
 import {
   bytesFieldBytes,
   flagFieldBytes,
@@ -42,7 +50,6 @@ import { isShardKind, NO_HEADER } from './messages.js';
 const LONG_TAG_BYTES = 2;
 /** A shorter value is cheaper to copy than to keep as a piece. */
 const PIECE_BYTES_MIN = 1024;
-const NO_PIECES: readonly Uint8Array[] = [];
 
 /** How a set or a compare-and-set treats its value. `compressed` means that the value is in that form already. */
 export type ValueMode = 'usual' | 'staysPlain' | 'compressed';
@@ -65,7 +72,7 @@ export class PipelineRequestWriter {
   private isResolve = false;
   private isIndependent = false;
   /** During `piecesOf`: the values that are left out of the message, and where they belong. */
-  private gaps: { readonly at: number; readonly value: Uint8Array }[] | null = null;
+  private gaps: { readonly at: number; readonly value: Pieced }[] | null = null;
 
   /** Returns the message with the operations that `write` adds, in pieces. Large values are pieces, and aren't copied. */
   static piecesOf(write: (writer: PipelineRequestWriter) => void): Uint8Array[] {
@@ -78,7 +85,10 @@ export class PipelineRequestWriter {
     writer.gaps = null;
     idleWriters.push(writer);
     if (gaps.length === 0) return [rest];
-    const pieces = gaps.flatMap(({ at, value }, i) => [rest.subarray(gaps[i - 1]?.at ?? 0, at), value]);
+    const pieces = gaps.flatMap(({ at, value }, i) => [
+      rest.subarray(gaps[i - 1]?.at ?? 0, at),
+      ...piecesOf(value),
+    ]);
     return [...pieces, rest.subarray(gaps.at(-1)?.at ?? 0)];
   }
 
@@ -151,7 +161,7 @@ export class PipelineRequestWriter {
   set(
     id: number,
     key: Uint8Array,
-    value: Uint8Array,
+    value: Pieced,
     expiryKind: CacheExpiryKind,
     expiryMs: number,
     condition: number,
@@ -162,7 +172,7 @@ export class PipelineRequestWriter {
       id,
       key,
       mode === 'compressed' ? OperationTag.compressedSet >>> 3 : OperationKind.set,
-      bytesFieldBytes(value.length) +
+      bytesFieldBytes(piecedLength(value)) +
         expiryFieldBytes(expiryKind, expiryMs) +
         integerFieldBytes(condition) +
         flagFieldBytes(keepTtl) +
@@ -186,7 +196,7 @@ export class PipelineRequestWriter {
     id: number,
     key: Uint8Array,
     expectedVersion: number,
-    value: Uint8Array,
+    value: Pieced,
     expiryKind: CacheExpiryKind,
     expiryMs: number,
     keepTtl: boolean,
@@ -197,7 +207,7 @@ export class PipelineRequestWriter {
       key,
       mode === 'compressed' ? OperationTag.compressedCompareAndSet >>> 3 : OperationKind.compareAndSet,
       integerFieldBytes(expectedVersion) +
-        bytesFieldBytes(value.length) +
+        bytesFieldBytes(piecedLength(value)) +
         expiryFieldBytes(expiryKind, expiryMs) +
         flagFieldBytes(keepTtl) +
         flagFieldBytes(mode === 'staysPlain'),
@@ -233,15 +243,10 @@ export class PipelineRequestWriter {
     this.close(this.open(id, key, OperationKind.persist, 0));
   }
 
-  /** Adds a transaction, scan, clear or call for the shard that owns `key`. Its encoded message is `pieces` and then `body`. */
-  ofShard(id: number, key: Uint8Array, kind: OperationKind, body: Uint8Array, pieces = NO_PIECES): void {
-    let at = this.open(id, key, kind, lengthOfPieces(pieces) + body.length);
-    for (const piece of pieces) {
-      this.w.buffer.set(piece, at);
-      at += piece.length;
-    }
-    this.w.buffer.set(body, at);
-    this.close(at + body.length);
+  /** Adds a transaction, scan, clear or call for the shard that owns `key`. `body` is its encoded message. */
+  ofShard(id: number, key: Uint8Array, kind: OperationKind, body: Pieced): void {
+    const at = this.open(id, key, kind, piecedLength(body));
+    this.close(putPieced(this.w.buffer, at, body));
   }
 
   /** Returns the encoded message, which the caller then owns. Call `begin` before using the writer again. */
@@ -251,14 +256,17 @@ export class PipelineRequestWriter {
   }
 
   /** How many of the value's bytes are left out of the message. */
-  private gapFor(value: Uint8Array): number {
-    return this.gaps !== null && value.length >= PIECE_BYTES_MIN ? value.length : 0;
+  private gapFor(value: Pieced): number {
+    const length = this.gaps === null ? 0 : piecedLength(value);
+    return length >= PIECE_BYTES_MIN ? length : 0;
   }
 
-  private putValue(at: number, tag: number, value: Uint8Array): number {
+  private putValue(at: number, tag: number, value: Pieced): number {
     const target = this.w.buffer;
-    if (this.gapFor(value) === 0) return putBytesField(target, at, tag, value, 0, value.length);
-    at = putVarint(target, putVarint(target, at, tag), value.length);
+    const length = piecedLength(value);
+    if (length === 0) return at;
+    at = putVarint(target, putVarint(target, at, tag), length);
+    if (this.gapFor(value) === 0) return putPieced(target, at, value);
     this.gaps?.push({ at, value });
     return at;
   }

@@ -13,7 +13,6 @@ import {
   type StoredEntry,
   type StoredTag,
 } from './generated/cache.js';
-import { joinPieces } from './spare-room.js';
 import { decodeEntry, encodeEnvelope, PAYLOAD_FIELD } from './stored-value.js';
 
 /** The field numbers of `StoredShapes.shapes` and `StoredShape.entry`. */
@@ -37,8 +36,8 @@ export function sharedTagsOf(shapes: readonly Shape[]): StoredTag[] {
   return [...new Map(shapes.flatMap(({ entry }) => entry.tags.map((tag) => [tag.name, tag]))).values()];
 }
 
-/** The latest shape comes first. A tag must have the same generation in all shapes. */
-export function encodeShapes(shapes: readonly Shape[]): Uint8Array {
+/** The latest shape comes first. A tag must have the same generation in all shapes. Payloads aren't copied. */
+export function shapePieces(shapes: readonly Shape[]): Uint8Array[] {
   const tags = sharedTagsOf(shapes);
   const outer = shapes.find(({ version }) => version === '')?.entry ?? {
     ...STORED_ENTRY.create(),
@@ -59,12 +58,12 @@ export function encodeShapes(shapes: readonly Shape[]): Uint8Array {
       STORED_SHAPE.encode({ ownTags }),
     ]);
   });
-  return joinPieces([
+  return [
     encodeEnvelope({ ...outer, tags, payload: EMPTY_BYTES }),
     // Nodes cut an envelope off at its payload, so even an empty one must be in front of the shapes.
     ...field(PAYLOAD_FIELD, [outer.payload]),
     ...listed,
-  ]);
+  ];
 }
 
 /** The pieces of a length-delimited field. The generated code would copy a payload once for each level of nesting. */

@@ -1,8 +1,7 @@
 /** The bytes that the SDK stores for a value: bare text, or an envelope (docs/design/clients.md#values). */
-import { decodeExactUtf8, EMPTY_BYTES, equalBytes } from '../base/index.js';
+import { concatBytes, copyBytes, decodeExactUtf8, EMPTY_BYTES, equalBytes } from '../base/index.js';
 import { MalformedMessage, WireReader, WireType, WireWriter } from '../base/protobuf/index.js';
 import { EntryKind, STORED_ENTRY, type StoredEntry } from './generated/cache.js';
-import { joinPieces } from './spare-room.js';
 
 /** The first bytes of an envelope. No UTF-8 text starts with them. */
 const ENVELOPE_MARK = Uint8Array.of(0xff, 0x51);
@@ -26,6 +25,11 @@ export function hasEnvelope(bytes: Uint8Array): boolean {
 }
 
 export function encodeEnvelope(entry: Partial<StoredEntry>): Uint8Array {
+  return concatBytes(envelopePieces(entry));
+}
+
+/** The payload isn't copied. */
+export function envelopePieces(entry: Partial<StoredEntry>): [head: Uint8Array, payload: Uint8Array] {
   const { kind = EntryKind.value, codec = '', isCompressed = false, staleMs = 0 } = entry;
   const { tags = [], payload = EMPTY_BYTES } = entry;
   header.reset();
@@ -34,7 +38,7 @@ export function encodeEnvelope(entry: Partial<StoredEntry>): Uint8Array {
   if (!kind && !codec) header.bytes(Uint8Array.of(KIND_TAG, 0));
   STORED_ENTRY.writeFields(header, { kind, codec, isCompressed, staleMs, tags });
   if (payload.length > 0) header.tag(PAYLOAD_FIELD, WireType.bytes).uint32(payload.length);
-  return joinPieces([header.view(), payload]);
+  return [copyBytes(header.view()), payload];
 }
 
 /**

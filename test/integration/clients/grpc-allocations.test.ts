@@ -74,13 +74,13 @@ describe('the SDK', () => {
   });
 
   test.each([
-    ['bare', { as: 'bytes' }, 1],
-    ['in an envelope', {}, 2],
-  ] as const)('makes one copy of its own of a value that is %s', async (_, options, copiesOfWrite) => {
+    ['bare', { as: 'bytes' }],
+    ['in an envelope', {}],
+  ] as const)('makes one copy of its own of a value that is %s', async (_, options) => {
     // The call's own copy, and the pooled message.
     const write = await costsOf(() => cache.set('k', VALUE, options));
     expect(write.allocated).toBeLessThan(1 + MARGIN);
-    expect(write.copied).toBeLessThan(copiesOfWrite + MARGIN);
+    expect(write.copied).toBeLessThan(1 + MARGIN);
     // The socket's reads, the pooled message, and the caller's value.
     const read = await costsOf(() => cache.get('k', options));
     expect(read.allocated).toBeLessThan(2 + MARGIN);
@@ -125,11 +125,9 @@ describe('the SDK', () => {
 
   test.each(['', 'v2'])("encodes a namespace's value once, with the version '%s'", async (version) => {
     const pages = cache.namespace<string>(`loaded-${version}`, { ttl: '1h', ...(version && { version }) });
-    // The text's bytes, and the envelope that a version needs.
-    const envelopes = version === '' ? 0 : 1;
     let id = 0;
-    await expectCosts(() => pages.set('k', TEXT), 1 + envelopes, 1 + envelopes);
-    await expectCosts(() => pages.getOrLoad(`k${id++}`, () => TEXT), 1 + envelopes, 1 + envelopes);
+    await expectCosts(() => pages.set('k', TEXT), 1, 1);
+    await expectCosts(() => pages.getOrLoad(`k${id++}`, () => TEXT), 1, 1);
     expect(await pages.get('k0')).toBe(TEXT);
   });
 
@@ -138,7 +136,7 @@ describe('the SDK', () => {
     ['a version', { version: 'v2' }],
     ["the codec 'bytes'", { codec: 'bytes' }],
   ] as const)(
-    'writes the envelope around its one copy of bytes, in a namespace with %s',
+    'makes one copy of its own of bytes with many tags, in a namespace with %s',
     async (name, options) => {
       const pages = cache.namespace<Uint8Array>(`room-${name.replace(/\W/g, '')}`, { ttl: '1h', ...options });
       const tags = Array.from({ length: 16 }, (_, i) => `a tag with a long name, number ${i}`);
@@ -146,6 +144,61 @@ describe('the SDK', () => {
       expect(Buffer.compare((await pages.get('k'))!, VALUE)).toBe(0);
     },
   );
+
+  test("copies neither value again when a load keeps another version's", async () => {
+    const open = (version: string) => cache.namespace<string>('two-versions', { ttl: '1h', version });
+    {
+      using old = open('v1');
+      for (let i = 0; i < ROUNDS + 4; i++) await old.set(`k${i}`, TEXT);
+    }
+    {
+      using pages = open('v2');
+      let id = 0;
+      // Two reads of the old value, of which one is kept. Then the new text's bytes, and the message with both.
+      await expectCosts(() => pages.getOrLoad(`k${id++}`, () => TEXT), 3 + POOL_ROUNDING, 4);
+    }
+    for (const version of ['v1', 'v2']) {
+      using pages = open(version);
+      expect(await pages.get('k0')).toBe(TEXT);
+    }
+  });
+
+  test('gives a custom codec a copy to decode, because it may change it and return it', async () => {
+    const invert = (bytes: Uint8Array) => (bytes.forEach((byte, i) => (bytes[i] = ~byte)), bytes);
+    const codec = {
+      name: 'inverted',
+      encode: (bytes: Uint8Array) => bytes.map((byte) => ~byte),
+      decode: invert,
+    };
+    const pages = cache.namespace<Uint8Array>('inverted', { ttl: '1h', codec });
+    await pages.set('k', VALUE);
+    const values = [
+      await pages.get('k'),
+      await pages.getOrLoad('loaded', () => VALUE),
+      await pages.get('loaded'),
+    ];
+    expect(values.map((value) => Buffer.compare(value!, VALUE))).toEqual([0, 0, 0]);
+  });
+
+  test("a near cache's entries don't keep their responses, so it holds as many as fit", async () => {
+    const value = VALUE.subarray(0, 10_000);
+    const keys = Array.from({ length: 80 }, (_, i) => `k${i}`);
+    await cache.setMany(keys.map((key) => [`near:${key}`, value]));
+    const pages = cache.namespace<Uint8Array>('near', { ttl: '1h', near: { bytesMax: '1mb' } });
+    const nearCount = async (): Promise<number> => {
+      const entries = await Promise.all(keys.map((key) => pages.getEntry(key)));
+      return entries.filter((entry) => entry?.source === 'near').length;
+    };
+    let count = 0;
+    await until(async () => (count = await nearCount()) > 0, 'the near cache is in use');
+    expect(Math.max(count, await nearCount())).toBe(keys.length);
+  });
+
+  test("copies a transaction's own write only to the caller's value when it reads it", async () => {
+    const writeAndRead = () => cache.transaction((t) => (t.set('k', VALUE), t.get<Uint8Array>('k')));
+    await expectCosts(writeAndRead, 2, 1);
+    expect(Buffer.compare((await writeAndRead())!, VALUE)).toBe(0);
+  });
 
   test("copies what a transaction, an update or a blocking pop reads only to the caller's value", async () => {
     const allocated = 2 + POOL_ROUNDING;

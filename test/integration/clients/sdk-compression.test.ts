@@ -76,7 +76,7 @@ function setOf(key: string, value: Uint8Array, mode: ValueMode): (w: PipelineReq
 
 function inTransaction(key: string, write: (w: PipelineRequestWriter) => void): typeof write {
   const steps = PipelineRequestWriter.piecesOf(write);
-  return (w) => w.ofShard(1, encodeUtf8(key), OperationKind.transaction, new Uint8Array(0), steps);
+  return (w) => w.ofShard(1, encodeUtf8(key), OperationKind.transaction, steps);
 }
 
 describe('a raw client', () => {

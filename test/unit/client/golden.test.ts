@@ -4,8 +4,8 @@ import { expect, it } from 'vitest';
 
 import { decodeSdkValue } from '../../../src/adapters/sdk/browser.js';
 import { valueFormats } from '../../../src/adapters/sdk/index.js';
-import { SLOT_COUNT, slotOfKey } from '../../../src/foundation/base/index.js';
-import { hashTagOf } from '../../../src/client/keys-and-values.js';
+import { joined, SLOT_COUNT, slotOfKey } from '../../../src/foundation/base/index.js';
+import { encodeCallValue, hashTagOf } from '../../../src/client/keys-and-values.js';
 import {
   decodeEntry,
   encodeEntry,
@@ -47,15 +47,15 @@ it.each(['structured', 'msgpack', 'json'] as const)('an entry of the codec %s', 
   });
   // Other versions of zlib may compress to other bytes.
   const coded = entry.isCompressed ? entry : coder.encode(VALUES[codec]);
-  expect(encodeEntry({ ...coded, ...FIELDS }).toHex()).toBe(golden[codec]);
+  expect(joined(encodeEntry({ ...coded, ...FIELDS })).toHex()).toBe(golden[codec]);
 });
 
 it('a lease, and the keys of a lease and a marker', () => {
-  expect([encodeEntry(LOADING).toHex(), leaseKeyOf('{user}%:', 7, 1024), markerKey('{user}:7%')]).toEqual([
-    golden['loading'],
-    golden['lease'],
-    golden['marker'],
-  ]);
+  expect([
+    joined(encodeEntry(LOADING)).toHex(),
+    leaseKeyOf('{user}%:', 7, 1024),
+    markerKey('{user}:7%'),
+  ]).toEqual([golden['loading'], golden['lease'], golden['marker']]);
 });
 
 it("a load's outcome, which is ignored under another key or if it is malformed", () => {
@@ -81,12 +81,12 @@ it.each([
   [{ a: 1 }, 'ff5112046a736f6e3208097b2261223a317d'],
   [null, 'ff51120a7374727563747572656432065b6e756c6c5d'],
 ])('the default encoding of %s, which the console can decode', async (value, hex) => {
-  expect(Buffer.from(toStored(valueFormats, value, undefined)).toHex()).toBe(hex);
+  expect(joined(encodeCallValue(toStored(valueFormats, value, undefined))).toHex()).toBe(hex);
   expect((await decodeSdkValue(Uint8Array.fromHex(hex))).value).toEqual(value);
 });
 
 it('the server and the console recognize a load lease', async () => {
-  const lease = encodeEntry(LOADING);
+  const lease = joined(encodeEntry(LOADING));
   expect([isLoadLease(lease, 0, lease.length), (await decodeSdkValue(lease)).kind]).toEqual([true, 'lease']);
 });
 

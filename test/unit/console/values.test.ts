@@ -11,11 +11,12 @@ import { ESCAPED, HEX, notationFor } from '../../../console/data/notations.js';
 import { partOf, viewsOf, withPart, type View } from '../../../console/data/value-views.js';
 import { decodeSdkValue } from '../../../src/adapters/sdk/browser.js';
 import { msgpackFormat } from '../../../src/adapters/sdk/portable-formats.js';
+import { concatBytes } from '../../../src/foundation/base/index.js';
 import {
   decodeEntry,
   encodeEnvelope,
-  encodeShapes,
   EntryKind,
+  shapePieces,
 } from '../../../src/foundation/cache-codec/index.js';
 
 const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -142,7 +143,7 @@ it("edits the value in an SDK envelope, and keeps the envelope's other fields", 
   const entry = decodeEntry(
     encodeEnvelope({ ...fields, codec: 'msgpack', payload: msgpackFormat.encode({ a: 'old' }) }),
   );
-  const versioned = await edit(encodeShapes([{ version: '2', entry }]), 'Decoded', 'old', 'new');
+  const versioned = await edit(concatBytes(shapePieces([{ version: '2', entry }])), 'Decoded', 'old', 'new');
   expect((await viewOf(versioned, 'Hex')).bytes).toEqual(msgpackFormat.encode({ a: 'new' }));
   expect(await decodeSdkValue(versioned)).toMatchObject({
     value: { a: 'new' },
@@ -156,7 +157,7 @@ it("says why an SDK value can't be edited", async () => {
   for (const [stored, why] of [
     [encodeEnvelope({ kind: EntryKind.loading }), /has no value/],
     [encodeEnvelope({ codec: 'structured', payload: bytesOf('[[1,1],{}]') }), /would change it/],
-    [encodeShapes(['2', '1'].map((version) => ({ version, entry }))), /two namespace versions/],
+    [concatBytes(shapePieces(['2', '1'].map((version) => ({ version, entry })))), /two namespace versions/],
   ] as const)
     expect((await viewsOf(stored)).views[0].store).toMatch(why);
 });

@@ -6,8 +6,9 @@
  * Each block holds `BLOCK_BYTES` of the string, or its rest, and doesn't refer to the others. It is an LZ4 block, unless
  * it has the length of its plain bytes. Then it is those bytes.
  */
-import { copyInto, readU32, type ByteWriter } from '../bytes.js';
+import { copyInto, readU32, Scratch, type ByteWriter } from '../bytes.js';
 import { isLeaseValue, isResultValue } from '../lease-values.js';
+import { piecedLength, rangeOfPieced, type Pieced } from '../pieces.js';
 import {
   blockBytesMax,
   compressBlock,
@@ -29,6 +30,8 @@ const SAVING_MIN = 1 / 8;
 const WORD_BYTES = 4;
 
 const block = new Uint8Array(blockBytesMax(BLOCK_BYTES));
+/** LZ4 needs a block's plain bytes in one piece. */
+const plainBlock = new Scratch(BLOCK_BYTES);
 
 /**
  * A quick guess whether `compress` will succeed. It is false for the values whose first bytes a shard must see. One of
@@ -52,18 +55,19 @@ export function mustStayPlain(plain: Uint8Array): boolean {
  */
 export function* compress(
   w: ByteWriter,
-  plain: Uint8Array,
+  plain: Pieced,
   bytesMin = COMPRESSED_BYTES_MIN,
 ): Generator<number, boolean> {
   const start = w.length;
-  const blockCount = blockCountOf(plain.length);
+  const plainLength = piecedLength(plain);
+  const blockCount = blockCountOf(plainLength);
   const blocksAt = start + WORD_BYTES * (1 + blockCount);
-  const endMax = bytesMin === COMPRESS_ALL ? Infinity : start + (1 - SAVING_MIN) * plain.length;
-  w.u32(plain.length);
+  const endMax = bytesMin === COMPRESS_ALL ? Infinity : start + (1 - SAVING_MIN) * plainLength;
+  w.u32(plainLength);
   w.reserve(WORD_BYTES * blockCount);
   w.length = blocksAt;
   for (let i = 0; i < blockCount && w.length <= endMax; i++) {
-    const piece = plain.subarray(i * BLOCK_BYTES, (i + 1) * BLOCK_BYTES);
+    const piece = rangeOfPieced(plain, i * BLOCK_BYTES, (i + 1) * BLOCK_BYTES, plainBlock);
     const length = compressBlock(piece, block);
     if (length > 0 && length < piece.length) w.bytes(block, 0, length);
     else w.bytes(piece);

@@ -1,6 +1,6 @@
 /** Which keys each policy may evict, and the count of their bytes. */
 import { describe, expect, it } from 'vitest';
-import { concatBytes, Prng, RESULT_MARK } from '../../../../../src/foundation/base/index.js';
+import { concatBytes, joined, Prng, RESULT_MARK } from '../../../../../src/foundation/base/index.js';
 import { drawLockValue, withHolder } from '../../../../../src/client/keys-and-values.js';
 import { LOADING } from '../../../../../src/client/namespaces/value-coder.js';
 import { encodeEntry } from '../../../../../src/client/value-forms.js';
@@ -23,7 +23,7 @@ const LOCK = drawLockValue({
   u32: () => 0,
 } as never);
 /** A lock, a leadership with the longest name and token, and a loader's placeholder. */
-const LEASES = [LOCK, withHolder(LOCK, 2 ** 53 - 1, '€'.repeat(256)), encodeEntry(LOADING)];
+const LEASES = [LOCK, withHolder(LOCK, 2 ** 53 - 1, '€'.repeat(256)), joined(encodeEntry(LOADING))];
 
 function evicting(policy: EvictionPolicy, rules: Rules = {}): TypesDriver {
   const d = new TypesDriver(rules);
