@@ -7,7 +7,6 @@
  * A later call can't overtake a waiting item on the same key, because `submitBefore` submits that item first.
  */
 import {
-  ByteWriter,
   count,
   encodeUtf8,
   isBytes,
@@ -20,10 +19,10 @@ import { OperationKind } from '../../foundation/cache-codec/index.js';
 import type { Clock, Timers } from '../../foundation/ports/index.js';
 import { notSentInTime } from '../connections/operation.js';
 import type { RouteTable } from '../connections/routing.js';
-import { hashOfKey } from '../dispatch/key-index.js';
 import type { OperationBatch } from '../dispatch/operation-table.js';
 import type { Key } from '../keys-and-values.js';
 import type { Call } from './call.js';
+import { KeyList, NO_ITEM, OrderedList, type ItemList } from './item-lists.js';
 
 /**
  * The number of items that the dispatcher holds at a time. It is enough to fill the send windows of several streams.
@@ -32,7 +31,6 @@ const WINDOW_ITEMS = 16_384;
 const SHARD_WINDOW_ITEMS_MIN = 16;
 /** `onProgress` is called each time this many items complete, and after the last item. */
 export const PROGRESS_ITEMS = 1000;
-const NO_ITEM = -1;
 
 /**
  * The items of a batch. Their keys and values are already validated. `callOf` only rejects invalid options, which all
@@ -68,7 +66,7 @@ interface ShardWindow {
 }
 
 export class BatchCall<T> {
-  private readonly waiting: KeyList;
+  private readonly waiting: ItemList;
   private readonly windows = new Map<GroupId, ShardWindow>();
   private readonly results: ItemResult<T>[];
   private readonly beganAt: number;
@@ -81,7 +79,9 @@ export class BatchCall<T> {
     private readonly batch: OperationBatch,
     private readonly deps: BatchCallDeps<T>,
   ) {
-    this.waiting = new KeyList(items.keys, deps.routes);
+    const { keys } = items;
+    this.waiting =
+      keys.length <= WINDOW_ITEMS ? new OrderedList(keys.length) : new KeyList(keys, deps.routes);
     for (const shard of this.waiting.shards)
       this.windows.set(shard, { shard, openCount: 0, hasReplied: false });
     this.results = new Array<ItemResult<T>>(items.keys.length);
@@ -201,77 +201,6 @@ export class BatchCall<T> {
     } catch (error) {
       deps.reject(error);
     }
-  }
-}
-
-/**
- * Indexes a large batch's keys in two ways, without allocating an object per key. The index by shard is for sending
- * items as each shard responds. The index by hash finds the items that a later call must wait for. Each item is taken
- * once, and items with the same key are taken in order.
- */
-class KeyList {
-  /** The number of items not yet taken. */
-  count: number;
-  /** Each item is in two linked lists. An item taken through one list is skipped in the other. */
-  private readonly firstOfShard = new Map<GroupId, number>();
-  private readonly nextOfShard: Int32Array;
-  private readonly firstOfBucket: Int32Array;
-  private readonly nextOfBucket: Int32Array;
-  private readonly shardsOfItems: Int32Array;
-  private readonly isTaken: Uint8Array;
-
-  constructor(keys: readonly Key[], routes: Pick<RouteTable, 'shardOf' | 'placements'>) {
-    const count = (this.count = keys.length);
-    this.nextOfShard = new Int32Array(count);
-    this.firstOfBucket = new Int32Array(count).fill(NO_ITEM);
-    this.nextOfBucket = new Int32Array(count);
-    this.shardsOfItems = new Int32Array(count);
-    this.isTaken = new Uint8Array(count);
-    const w = new ByteWriter(256);
-    for (let item = count - 1; item >= 0; item--) {
-      const key = keys[item] as Key;
-      w.reset();
-      if (typeof key === 'string') w.utf8(key);
-      else w.bytes(key);
-      const shard = (this.shardsOfItems[item] = routes.shardOf(
-        routes.placements.slotOf(0, w.buffer, 0, w.length),
-      ));
-      this.nextOfShard[item] = this.firstOfShard.get(shard) ?? NO_ITEM;
-      this.firstOfShard.set(shard, item);
-      const bucket = hashOfKey(w.buffer, w.length) % count;
-      this.nextOfBucket[item] = this.firstOfBucket[bucket] as number;
-      this.firstOfBucket[bucket] = item;
-    }
-  }
-
-  get shards(): GroupId[] {
-    return [...this.firstOfShard.keys()];
-  }
-
-  shardOf(item: number): GroupId {
-    return this.shardsOfItems[item] as GroupId;
-  }
-
-  /** The shard's next item, or `NO_ITEM`. */
-  takeOfShard(shard: GroupId): number {
-    const item = this.take(this.firstOfShard.get(shard) ?? NO_ITEM, this.nextOfShard);
-    this.firstOfShard.set(shard, item);
-    return item;
-  }
-
-  /** The next item that may have this key, or `NO_ITEM`. */
-  takeOfKey(key: Uint8Array): number {
-    const bucket = hashOfKey(key) % this.firstOfBucket.length;
-    return (this.firstOfBucket[bucket] = this.take(this.firstOfBucket[bucket] as number, this.nextOfBucket));
-  }
-
-  private take(first: number, next: Int32Array): number {
-    let item = first;
-    while (item !== NO_ITEM && this.isTaken[item] === 1) item = next[item] as number;
-    if (item === NO_ITEM) return NO_ITEM;
-    this.isTaken[item] = 1;
-    this.count--;
-    return item;
   }
 }
 

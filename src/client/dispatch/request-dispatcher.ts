@@ -10,7 +10,7 @@
  * (operation-table.ts). Each node is sent only as many operations as it can handle at a time (send-windows.ts), and
  * the rest wait here.
  *
- * Sending before the end of the turn makes messages smaller, and lowers the throughput. Smaller call objects, grpc-js'
+ * Sending a few operations before the end of the turn makes messages smaller, and lowers the throughput. Smaller call objects, grpc-js'
  * low-level call API, and Node's `http2` in place of grpc-js didn't make a warm client faster.
  */
 import {
@@ -69,6 +69,8 @@ const RETRY_BACKOFF = new Backoff(10, 500);
  * few commits. A new shard map ends the delay early.
  */
 const MOVING_BACKOFF = new Backoff(4, 32);
+/** A turn sends at most this many operations, so that the nodes work on them while the client encodes the next ones. */
+const TURN_OPERATIONS = 128;
 /** How often the streams are checked while any operation is pending. */
 const CHECK_STREAMS_MS = 250;
 /** The minimum time between two checks of the deadlines. Operations that time out in between are handled together. */
@@ -140,6 +142,7 @@ export class RequestDispatcher {
   private sessionTurn = 0;
   private reportTurn = 0;
   private isTurnScheduled = false;
+  private turnRoom = 0;
   /** The last response has left other operations of its stream in flight. */
   private expectsResponse = false;
   /**
@@ -393,11 +396,13 @@ export class RequestDispatcher {
     const { queues, routes } = this;
     const now = this.ports.clock.monoMs();
     this.compressor.beginTurn();
+    this.turnRoom = TURN_OPERATIONS;
     queues.remap((slot) => routes.shardOf(slot), routes.placements);
     for (const queue of queues.takeReady()) if (routes.isKnown) this.send(queue, now);
     this.askForSession(now);
     this.closeSessions();
     for (const link of this.links) link.flush();
+    if (this.turnRoom === 0) queues.wakeAll();
     this.scheduleTurn();
   }
 
@@ -417,7 +422,7 @@ export class RequestDispatcher {
     }
     if (!queues.begin(queue, link)) return;
     const { table } = queues;
-    while (!link.isFull && !link.isRetired) {
+    while (!link.isFull && !link.isRetired && this.turnRoom > 0) {
       const pendingIndex = queues.next(queue);
       if (pendingIndex === NO_INDEX) return;
       const operation = table.operation(pendingIndex);
@@ -475,6 +480,7 @@ export class RequestDispatcher {
     const queue = queues.queueOf(pendingIndex);
     const { shard, inFlight } = queue;
     queues.onSent(pendingIndex);
+    this.turnRoom--;
     this.orderMark++;
     const operation = table.operation(pendingIndex);
     const compressed = this.compressor.compressedValueOf(operation, this.routes);
