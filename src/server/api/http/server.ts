@@ -116,8 +116,8 @@ export class HttpApi {
     const method = request.method === 'HEAD' ? 'GET' : request.method;
     if (method === 'GET' && path === '/v1/openapi.json')
       return (this.document ??= jsonResponse(openApiDocument(this.routes)));
-    const page = method === 'GET' ? await this.console.page(path) : null;
-    if (page !== null) return page;
+    const file = method === 'GET' ? FILES.get(path) : undefined;
+    if (file !== undefined) return this.console.page(file);
     rejectFor(originRejection(request, deps.exposure));
 
     const atPath = this.routesAt(path);
@@ -197,7 +197,7 @@ export class HttpApi {
     // A route that has ETags checks the conditions itself. Any other must not run as if there were none.
     const unmet = route.headers?.['If-Match'] ? null : new Preconditions(request).unmet('this path', '');
     if (unmet !== null) return unmet;
-    const body = await this.bodyOf(route, request, held);
+    const body = route.body === undefined ? {} : await this.bodyOf(route, route.body, request, held);
     return route.serve({ deps, request, session, span, key, query, body, held, nextTurn: this.nextTurn });
   }
 
@@ -211,11 +211,15 @@ export class HttpApi {
     );
   }
 
-  private async bodyOf(route: Route, request: HttpRequest, held: HeldBytes): Promise<object> {
+  private async bodyOf(
+    route: Route,
+    schema: NonNullable<Route['body']>,
+    request: HttpRequest,
+    held: HeldBytes,
+  ): Promise<object> {
     const { limits } = this.deps;
-    if (route.body === undefined) return {};
     checkIsPlain(request);
-    if (route.body === 'bytes') return readBody(request, held, limits.valueBytesMax, 'limits.valueBytesMax');
+    if (schema === 'bytes') return readBody(request, held, limits.valueBytesMax, 'limits.valueBytesMax');
     // Requiring JSON protects against cross-site requests. An HTML form can't send this content type, and a
     // cross-origin script would need a CORS preflight.
     if (!/^application\/json\s*(;|$)/i.test(request.header('content-type')))
@@ -224,8 +228,8 @@ export class HttpApi {
       ? readBody(request, held, limits.grpcMessageBytesMax, 'limits.grpcMessageBytesMax')
       : readBody(request, held, HTTP_SMALL_BODY_BYTES_MAX, "this route's limit"));
     return bytes.length <= HTTP_SMALL_BODY_BYTES_MAX
-      ? readJson(route.body, bytes)
-      : readLargeJson(route.body, bytes, this.nextTurn);
+      ? readJson(schema, bytes)
+      : readLargeJson(schema, bytes, this.nextTurn);
   }
 }
 
@@ -290,7 +294,12 @@ const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; " +
   "form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
-const FILES: ReadonlyMap<string, { readonly name: string; readonly contentType: string }> = new Map([
+interface ConsoleFile {
+  readonly name: string;
+  readonly contentType: string;
+}
+
+const FILES: ReadonlyMap<string, ConsoleFile> = new Map([
   ['/', { name: 'index.html', contentType: 'text/html; charset=utf-8' }],
   ['/console.js', { name: 'console.js', contentType: 'text/javascript; charset=utf-8' }],
   ['/console.css', { name: 'console.css', contentType: 'text/css; charset=utf-8' }],
@@ -309,16 +318,13 @@ class ConsolePages {
 
   constructor(private readonly files: Pick<HttpListeners, 'readConsoleFile'>) {}
 
-  /** Resolves to null if the path doesn't belong to the console. */
-  async page(path: string): Promise<HttpResponse | null> {
-    const file = FILES.get(path);
-    if (file === undefined) return null;
+  async page(file: ConsoleFile): Promise<HttpResponse> {
     const reading =
-      this.read.get(path) ?? new Promise((resolve) => this.files.readConsoleFile(file.name, resolve));
-    this.read.set(path, reading);
+      this.read.get(file.name) ?? new Promise((resolve) => this.files.readConsoleFile(file.name, resolve));
+    this.read.set(file.name, reading);
     const body = await reading;
     if (body === null) {
-      this.read.delete(path);
+      this.read.delete(file.name);
       return NOT_BUILT;
     }
     const headers = { 'content-security-policy': POLICY, 'cross-origin-opener-policy': 'same-origin' };
