@@ -1,6 +1,6 @@
 /**
  * The stream of operations to one node. It opens on demand, and reopens with backoff. The operations from one turn of
- * the event loop are sent as one message, or as several messages of at most 256 KiB or 1,024 operations each.
+ * the event loop are sent as one message, or as several messages of at most 256 KiB each.
  *
  * Nothing is written before the stream is open. So an operation that was written to the stream may have arrived, and
  * any other operation definitely didn't.
@@ -17,7 +17,6 @@ import { isRead, operationBytes, writeOperation, type ClientOperation } from './
 import { ReplyParts } from './reply-parts.js';
 import { SendWindows, type InFlight } from './send-windows.js';
 
-const BATCH_OPERATIONS_MAX = 1024;
 export const BATCH_BYTES_MAX = 256 * 1024;
 /**
  * The server gets an earlier deadline than the client's own, so that its response arrives in time. This is the largest
@@ -276,7 +275,7 @@ export class NodeLink {
       this.timed = operation;
       this.timedSince = this.ports.clock.monoMs();
     }
-    if (this.batchCount >= BATCH_OPERATIONS_MAX || this.batchBytes >= BATCH_BYTES_MAX) this.flush();
+    if (this.batchBytes >= BATCH_BYTES_MAX) this.flush();
   }
 
   flush(): void {

@@ -34,6 +34,16 @@ describe('a multi-key call', () => {
     expect(after.state).toBe('ok');
   });
 
+  it("is sent in several messages, in order, so that the node needn't wait for all of it", async () => {
+    const { world, client } = await oneShard();
+    const keys = entries(300).map(([key]) => key);
+    const many = outcomeOf(client.getMany(keys));
+    await world.run(100);
+    const node = world.cluster.node(1);
+    const sizes = [...Map.groupBy(node.seen, ({ message }) => message).values()].map(({ length }) => length);
+    expect([many.state, sizes, node.keysSeen()]).toEqual(['ok', [128, 128, 44], keys]);
+  });
+
   it('takes effect before later calls on its keys', async () => {
     const { world, client } = await oneShard();
     const many = outcomeOf(client.setMany(entries(20_000)));

@@ -49,13 +49,13 @@ describe('routing', () => {
     expect(world.cluster.node(2).messages).toBe(0);
   });
 
-  it('splits a turn at 1,024 operations and at 256 KiB', async () => {
+  it('splits messages at 128 operations and at 256 KiB', async () => {
     const world = new ClientWorld();
     const client = await world.client();
-    for (let i = 0; i < 1500; i++) outcomeOf(client.get('{a}'));
+    for (let i = 0; i < 200; i++) outcomeOf(client.get('{a}'));
     await world.run(20);
     const counts = world.cluster.nodes.find(({ messages }) => messages > 0);
-    expect(counts?.seen.filter(({ message }) => message === 0)).toHaveLength(1024);
+    expect(counts?.seen.filter(({ message }) => message === 0)).toHaveLength(128);
     expect(counts?.messages).toBe(2);
     for (let i = 0; i < 5; i++) outcomeOf(client.set('{a}', new Uint8Array(100 * 1024)));
     await world.run(20);
