@@ -3,6 +3,7 @@
  * each slot, and the value of a held lock.
  */
 import {
+  copyBytes,
   concatBytes,
   decodeExactUtf8,
   encodeUtf8,
@@ -20,7 +21,7 @@ import {
 } from '../foundation/base/index.js';
 import type { Entropy } from '../foundation/ports/index.js';
 import { invalidArgument } from './arguments.js';
-import { CALL_SLAB } from './call-bytes.js';
+import { CALL_SLAB, copyForCall } from './call-bytes.js';
 
 /** A string is encoded as UTF-8, and is rejected if it has an unpaired surrogate. A key has at most 65,535 bytes. */
 export type Key = string | Uint8Array;
@@ -36,24 +37,24 @@ export const KEY_BYTES_MAX = 65_535;
 const SHORT_TEXT_MAX = 64;
 const DEPTH_MAX = 100;
 
-/** Throws INVALID_ARGUMENT. */
+/** The result shares no memory with the key, which the caller may reuse. Throws INVALID_ARGUMENT. */
 export function encodeKey(key: unknown, name = 'key'): Uint8Array {
-  const bytes = typeof key === 'string' ? encodeText(key, name) : key;
-  if (!isBytes(bytes)) throw invalidArgument(name, key, 'a string or a Uint8Array');
-  if (bytes.length > KEY_BYTES_MAX) {
-    throw new QuorateError(
-      'INVALID_ARGUMENT',
-      `${name}: expected at most ${KEY_BYTES_MAX} bytes, got ${bytes.length}`,
-      { argument: name },
-    );
-  }
-  return bytes;
+  if (typeof key === 'string') return checkKeyBytes(encodeText(key, name), name);
+  return copyBytes(checkKeyBytes(key, name));
 }
 
 /** Like `encodeKey`, for bytes that only a pending call holds (call-bytes.ts). */
 export function encodeCallKey(key: unknown): Uint8Array {
-  const isShort = typeof key === 'string' && key.length <= SHORT_TEXT_MAX;
-  return isShort ? encodeShortText(key, CALL_SLAB.allocate(key.length), 'key') : encodeKey(key);
+  if (typeof key !== 'string') return copyForCall(checkKeyBytes(key, 'key'));
+  if (key.length > SHORT_TEXT_MAX) return encodeKey(key);
+  return encodeShortText(key, CALL_SLAB.allocate(key.length), 'key');
+}
+
+function checkKeyBytes(key: unknown, name: string): Uint8Array {
+  if (!isBytes(key)) throw invalidArgument(name, key, 'a string or a Uint8Array');
+  if (key.length <= KEY_BYTES_MAX) return key;
+  const message = `${name}: expected at most ${KEY_BYTES_MAX} bytes, got ${key.length}`;
+  throw new QuorateError('INVALID_ARGUMENT', message, { argument: name });
 }
 
 /** Like `encodeValue`, for bytes that only a pending call holds. ASCII text needs no buffer of its own. */
@@ -64,7 +65,7 @@ export function encodeCallValue(value: string | Pieced): Pieced {
   return fitsAsUtf8(value, bytes) ? bytes : encodeAnyText(value, 'value');
 }
 
-/** Throws the same errors as `encodeKey`, but encodes the key only if it might be invalid. */
+/** Throws the same errors as `encodeKey`, but encodes a string only if it might be invalid. */
 export function checkKey(key: unknown, name: string): Key {
   const isValid = typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX && key.isWellFormed();
   return isValid ? key : encodeKey(key, name);

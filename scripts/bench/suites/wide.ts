@@ -35,7 +35,7 @@ write. The worst rows are printed first. All rows take about a quarter of an hou
   --scale X          multiplies the size of every input (default ${OPTIONS.scale.default})
   --rounds N         number of rounds (default ${OPTIONS.rounds.default})
   --seconds N        how long each row is measured in a round (default ${OPTIONS.seconds.default})
-  --warm-seconds N   how long each row runs before its first round (default ${OPTIONS['warm-seconds'].default})
+  --warm-seconds N   how long each of Quorate's rows runs before its first round (default ${OPTIONS['warm-seconds'].default})
   --program FILE     the quorate.js to measure, with its SDK, instead of this checkout's build
 
 Requires Debian's redis-tools.

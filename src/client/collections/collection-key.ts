@@ -93,7 +93,7 @@ export class CollectionKey<T> {
   ) {
     checkOptions(options, ['as']);
     // Copy the key, because the caller may reuse its bytes. `slice` wouldn't copy a Buffer.
-    this.key = new Uint8Array(encodeKey(key));
+    this.key = encodeKey(key);
     this.form = readChoice('as', options?.as, ['string', 'bytes', 'json']);
   }
 

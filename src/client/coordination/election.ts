@@ -60,7 +60,7 @@ export interface Election {
 /** Throws INVALID_ARGUMENT. */
 export function createElection(deps: ClientDeps, given: Key, options?: ElectionOptions): Election {
   checkOptions(options, ['ttl']);
-  const key = new Uint8Array(encodeKey(given));
+  const key = encodeKey(given);
   const ttlMs = readLeaseTtl('ttl', options?.ttl);
   const isTemporary = (error: unknown): boolean => isUnavailable(error) && !deps.waits.isClosed;
 

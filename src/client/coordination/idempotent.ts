@@ -5,7 +5,6 @@
  */
 import {
   concatBytes,
-  copyBytes,
   ERROR_REASONS,
   isLackOfMemory,
   isLockValue,
@@ -60,7 +59,7 @@ export async function idempotent<T>(
   checkOptions(options, [...CALL_OPTIONS, 'ttl', 'wait', 'lease']);
   const ttlMs = parseDuration('ttl', options?.ttl ?? TTL_MS_DEFAULT);
   const waitMs = parseDuration('wait', options?.wait ?? WAIT_MS_DEFAULT);
-  const bytes = copyBytes(encodeKey(key));
+  const bytes = encodeKey(key);
   const lease = new Lease(deps, bytes, readLeaseTtl('lease', options?.lease), runningValueOf);
   const polling = Polling.of(deps, waitMs, options);
   const call = sharedDeadlineIfGiven(deps, options);

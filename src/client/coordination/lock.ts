@@ -4,7 +4,6 @@
  */
 /// <reference lib="esnext.disposable" preserve="true" />
 import {
-  copyBytes,
   equalBytes,
   isLackOfMemory,
   QuorateError,
@@ -145,7 +144,7 @@ async function acquire(
   options: TryLockOptions | undefined,
   polling: Polling,
 ): Promise<Lock | undefined> {
-  const lease = new Lease(deps, copyBytes(encodeKey(key)), readLeaseTtl('ttl', options?.ttl));
+  const lease = new Lease(deps, encodeKey(key), readLeaseTtl('ttl', options?.ttl));
   const call = sharedDeadlineIfGiven(deps, options);
   // Waiting callers poll with reads, because writes would go through the Raft log.
   for (

@@ -46,7 +46,7 @@ export class RateLimits {
       checkOptions(options, [...CALL_OPTIONS, 'limit', 'window', 'cost']);
       const limit = readInteger('limit', options.limit, 0);
       const { count, ttlMs } = await this.counters.count(
-        copyBytes(encodeKey(key)),
+        encodeKey(key),
         parseDuration('window', options.window),
         readInteger('cost', options.cost ?? 1, 0),
         sharedDeadline(this.deps, options),

@@ -119,8 +119,12 @@ export class CommandCalls {
     const options: CommandOptions | undefined = isPlainObject(last) ? last : undefined;
     checkOptions(options, OPTIONS);
     const asBytes = readChoice('as', options?.as, ['string', 'bytes']) === 'bytes';
-    const args = (options === undefined ? given : given.slice(0, -1)).map(encodeArgument);
-    const body = encodeCall(command, args);
+    const body = encodeCall(
+      command,
+      (options === undefined ? given : given.slice(0, -1)).map(encodeArgument),
+    );
+    // These are views of the call's own copy, because the caller may reuse its buffers.
+    const { args } = CALL_OPERATION.decode(body);
     const whole = sharedDeadline(this.deps, options);
     const name = command.toLowerCase();
     const isRead = READ_COMMANDS.has(name);

@@ -25,7 +25,8 @@ import type { Applied, Entry, IncrementOptions, Written } from '../keys/key-clie
 import { readDelta, readVersion } from '../keys/operations.js';
 import { ttlOf } from '../keys/live-values.js';
 import { KeyWatch, type Watch } from '../watch/key-watch.js';
-import { EntryStore } from './entry-store.js';
+import { evaluateNow } from '../evaluate-now.js';
+import { EntryStore, type Encoding } from './entry-store.js';
 import { LoaderCalls, type Source } from './loader-calls.js';
 import { Loading, type Obtained } from './loading.js';
 import {
@@ -177,7 +178,11 @@ export class CachedNamespace<T> implements Namespace<T> {
     return entry && (entry.ttlMs ?? Infinity);
   }
 
-  async set(key: NamespaceKey, value: T, options?: SetOptions): Promise<Written> {
+  set(key: NamespaceKey, value: T, options?: SetOptions): Promise<Written> {
+    return this.setEncoded(key, () => this.store.encode(value), options);
+  }
+
+  private async setEncoded(key: NamespaceKey, value: () => Encoding, options?: SetOptions): Promise<Written> {
     try {
       return await this.store.set(
         readKey(key),
@@ -292,14 +297,14 @@ export class CachedNamespace<T> implements Namespace<T> {
     entries: Iterable<readonly [NamespaceKey, T]>,
     options?: SetOptions & ManyOptions,
   ): Promise<Written[]> {
-    const values: T[] = [];
+    const values: (() => Encoding)[] = [];
     const keys = listOf('entries', entries).map((entry, i) => {
       if (!Array.isArray(entry)) throw invalidArgument(`entries[${i}]`, entry, 'a [key, value] pair');
-      values.push(entry[1]);
+      values.push(evaluateNow(() => this.store.encode(entry[1])));
       return entry[0];
     });
     return this.forEachKey('setMany', keys, options, SET_OPTIONS, (key, each, i) =>
-      this.set(key, values[i] as T, each),
+      this.setEncoded(key, values[i] as () => Encoding, each),
     );
   }
 

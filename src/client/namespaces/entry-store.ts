@@ -29,6 +29,7 @@ import {
   deleteCall,
   holdBytes,
   keepBytes,
+  keyInfoCall,
   readWithMetaCall,
   readWritten,
   setCall,
@@ -65,6 +66,8 @@ import { hasTags, naming, withKeptTags } from './named-tags.js';
 const ANY_AGE = { consistency: 'stale', maxStaleness: 'any' } as const;
 /** If a TTL that is read after its write is too short by more than this, a cluster rule has capped it. */
 const CUT_MS_MIN = 1000;
+
+export type Encoding = CodedValue | Promise<CodedValue>;
 
 export class EntryStore {
   readonly prefix: string;
@@ -164,9 +167,15 @@ export class EntryStore {
     };
   }
 
-  set(key: string, value: unknown, policy: Policy, given: CallOptions): Promise<Written> {
+  /** Call this before the caller can change the value. Throws or rejects with INVALID_ARGUMENT. */
+  encode(value: unknown): Encoding {
+    if (value === undefined) throw invalidArgument('value', value, 'a value (use delete() to remove a key)');
+    return this.coder.encodeValid(value);
+  }
+
+  set(key: string, value: () => Encoding, policy: Policy, given: CallOptions): Promise<Written> {
     const options = sharedDeadline(this.deps, given);
-    const encoding = this.encode(value, options);
+    const encoding = this.checked(value(), options);
     return this.change(key, options, async (fullKey) => {
       const draft = await this.draftOf(key, await encoding, policy, options);
       return this.write(fullKey, draft, options, () => this.setCallOf(fullKey, draft));
@@ -185,7 +194,7 @@ export class EntryStore {
     given: CallOptions,
   ): Promise<Applied> {
     const options = sharedDeadline(this.deps, given);
-    const encoding = this.encode(value, options);
+    const encoding = this.checked(this.encode(value), options);
     return this.changeIf(key, options, async (fullKey, seen) => {
       const coded = await encoding;
       const isHidden = seen.live !== null && !hasTags(seen.tags, this.settings.policy.tags);
@@ -344,15 +353,11 @@ export class EntryStore {
     return hasOtherShape ? Math.min(staleMs, this.lifetimeOf(this.settings.policy).staleMs) : staleMs;
   }
 
-  /** Without a schema, the value is encoded synchronously, so the caller may modify it afterward. */
-  private encode(value: unknown, options: SharedDeadline): Promise<CodedValue> {
+  /** Rejects unless the value reads back unchanged. */
+  private checked(value: Encoding, options: SharedDeadline): Promise<CodedValue> {
     const { coder } = this;
-    if (value === undefined) throw invalidArgument('value', value, 'a value (use delete() to remove a key)');
-    if (!coder.needsReadBack) return Promise.resolve(coder.encode(value));
-    const check = (coded: CodedValue): Promise<CodedValue> => coder.readBack(coded).then(() => coded);
-    const checked = coder.hasSchema
-      ? coder.validate(value).then((valid) => check(coder.encode(valid)))
-      : check(coder.encode(value));
+    if (!coder.needsReadBack) return Promise.resolve(value);
+    const checked = Promise.resolve(value).then((coded) => coder.readBack(coded).then(() => coded));
     const encoding = beforeDeadline(this.deps, options, 'the schema', checked);
     encoding.catch(() => undefined); // The caller awaits it later, after the key's earlier calls.
     return encoding;
@@ -395,11 +400,12 @@ export class EntryStore {
     const granted =
       staleMs === 0 ? null : deps.runner.run('ttl', options, () => ttlCall(fullKey)).catch(() => null);
     const result = await written;
-    await this.fitStalePeriod(fullKey, draft, (await granted) ?? Infinity, CUT_MS_MIN, options);
-    const isStored = !('applied' in result) || result.applied;
-    if (isStored && markers !== undefined && isTooLateFor(deps, markers))
+    const grantedMs = (await granted) ?? Infinity;
+    if ('applied' in result && !result.applied) return result;
+    const version = await this.fitStalePeriod(fullKey, draft, grantedMs, CUT_MS_MIN, options);
+    if (markers !== undefined && isTooLateFor(deps, markers))
       await confirmMarkers(deps, markers, { key: decodeUtf8(fullKey), ttlMs: keyTtlOf(draft) });
-    return result;
+    return version === undefined ? result : { ...result, version };
   }
 
   /**
@@ -500,18 +506,21 @@ export class EntryStore {
     if (tags.length > 0 || !knownTags.isEmpty) knownTags.note(decodeUtf8(fullKey), tags, version);
   }
 
+  /** Returns the key's new version if it has written the key again. */
   private async fitStalePeriod(
     fullKey: Uint8Array,
     draft: Draft,
     grantedMs: number,
     passedMsMax: number,
     options: CallOptions,
-  ): Promise<void> {
+  ): Promise<number | undefined> {
     const hasStalePeriod = draft.staleMs > 0 || Boolean(draft.other);
     const isCut = hasStalePeriod && grantedMs < keyTtlOf(draft) - passedMsMax;
     // The value is already stored, so the write counts as successful even if this step fails. The value then just
     // becomes stale too early.
-    if (isCut) await this.shortenStaleTime(fullKey, draft, grantedMs, options).catch(() => undefined);
+    return isCut
+      ? this.shortenStaleTime(fullKey, draft, grantedMs, options).catch(() => undefined)
+      : undefined;
   }
 
   /**
@@ -524,16 +533,20 @@ export class EntryStore {
     draft: Draft,
     grantedMs: number,
     options: CallOptions,
-  ): Promise<void> {
+  ): Promise<number | undefined> {
     const { runner } = this.deps;
     const found = await runner.run('getEntry', options, () =>
       readWithMetaCall(fullKey, undefined, keepBytes),
     );
-    if (found === null || !equalsPieced(found.value, bytesOf(draft, this.version))) return;
+    if (found === null || !equalsPieced(found.value, bytesOf(draft, this.version))) return undefined;
     const comparisons = [{ key: fullKey, version: found.version }];
-    await runner.run('set', options, () =>
-      transactionCall(comparisons, [this.setCallOf(fullKey, shortened(draft, grantedMs))]),
+    const { results } = await runner.run('set', options, () =>
+      transactionCall(comparisons, [
+        this.setCallOf(fullKey, shortened(draft, grantedMs)),
+        keyInfoCall(fullKey),
+      ]),
     );
+    return results?.[1]?.version;
   }
 
   private async lookUp(

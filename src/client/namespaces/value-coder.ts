@@ -87,16 +87,22 @@ export class ValueCoder {
   /** Returns the schema's output for the value. Rejects with INVALID_ARGUMENT. */
   async validate(value: unknown): Promise<unknown> {
     const { schema } = this.options;
-    if (schema === null) return value;
-    const result = await schema['~standard'].validate(value);
-    if (result.issues === undefined) return result.value;
-    const issues = result.issues.slice(0, 3).map(({ message, path = [] }) => {
-      const names = path.map((part) => String(typeof part === 'object' ? part.key : part));
-      return names.length === 0 ? message : `${names.join('.')}: ${message}`;
-    });
-    throw new QuorateError('INVALID_ARGUMENT', `value: does not match the schema (${issues.join('; ')})`, {
-      argument: 'value',
-    });
+    return schema === null ? value : outputOf(await schema['~standard'].validate(value));
+  }
+
+  /**
+   * Validates and encodes the value at once, so that the caller may change it afterward. Only an asynchronous schema makes
+   * that wait. Throws or rejects with INVALID_ARGUMENT.
+   */
+  encodeValid(value: unknown): CodedValue | Promise<CodedValue> {
+    const { schema } = this.options;
+    if (schema === null) return this.encode(value);
+    const result = schema['~standard'].validate(value);
+    const encode = (settled: SchemaResult): CodedValue => this.encode(outputOf(settled));
+    if (!('then' in result)) return encode(result);
+    const encoding = Promise.resolve(result).then(encode);
+    encoding.catch(() => undefined); // A batch awaits it later.
+    return encoding;
   }
 
   /** Throws INVALID_ARGUMENT. */
@@ -229,6 +235,20 @@ export class ValueCoder {
     const { name } = this;
     return name === 'bytes' || (name === 'json' && codec === '') ? name : undefined;
   }
+}
+
+type SchemaResult = Awaited<ReturnType<StandardSchema<unknown>['~standard']['validate']>>;
+
+/** Throws INVALID_ARGUMENT. */
+function outputOf(result: SchemaResult): unknown {
+  if (result.issues === undefined) return result.value;
+  const issues = result.issues.slice(0, 3).map(({ message, path = [] }) => {
+    const names = path.map((part) => String(typeof part === 'object' ? part.key : part));
+    return names.length === 0 ? message : `${names.join('.')}: ${message}`;
+  });
+  throw new QuorateError('INVALID_ARGUMENT', `value: does not match the schema (${issues.join('; ')})`, {
+    argument: 'value',
+  });
 }
 
 function refused(problem: string, cause?: unknown): QuorateError {

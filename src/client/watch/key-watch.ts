@@ -5,13 +5,7 @@
  * cluster. Once the loop has consumed half of the queue, the stream resumes where it stopped.
  */
 /// <reference lib="esnext.disposable" preserve="true" />
-import {
-  copyBytes,
-  decodeExactUtf8,
-  EMPTY_BYTES,
-  QuorateError,
-  type GroupId,
-} from '../../foundation/base/index.js';
+import { decodeExactUtf8, EMPTY_BYTES, QuorateError, type GroupId } from '../../foundation/base/index.js';
 import {
   decodeEntry,
   EntryKind,
@@ -440,9 +434,7 @@ function textOf(key: Uint8Array): string {
 
 function keysOf(name: string, given: WatchOptions['key']): Uint8Array[] {
   if (given === undefined) return [];
-  return (Array.isArray(given) ? (given as unknown[]) : [given]).map((key) =>
-    copyBytes(encodeKey(key, name)),
-  );
+  return (Array.isArray(given) ? (given as unknown[]) : [given]).map((key) => encodeKey(key, name));
 }
 
 function bytesOf({ event }: Item): number {

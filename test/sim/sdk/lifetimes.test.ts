@@ -100,6 +100,18 @@ test(
   ),
 );
 
+test(
+  'a write returns the version that is stored, also if a rule shortens its stale period',
+  playing(async (cache, world) => {
+    await setLimits(world);
+    const rows = cache.namespace('limit5000:rows', { ttl: '10m', staleWhileRevalidate: '10m' });
+    const first = await rows.set(1, 'first');
+    const second = await rows.compareAndSet(1, first.version, 'second');
+    expect(second.applied).toBe(true);
+    expect(await rows.getEntry(1)).toMatchObject({ value: 'second', version: second.version });
+  }),
+);
+
 test.for(['negativeTtl', 'setOptions', 'rule'] as const)(
   'a result that is brief because of %s is refreshed in time, and is served by the near cache until then',
   (cause) =>
