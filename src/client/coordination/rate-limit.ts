@@ -1,5 +1,4 @@
 /** A fixed-window rate limiter. Each request increments a counter that expires at the end of the window. */
-import { copyBytes } from '../../foundation/base/index.js';
 import { failed } from '../calls/call-errors.js';
 import { sharedDeadline } from '../calls/multi-step.js';
 import type { ClientDeps } from '../client-deps.js';
