@@ -127,6 +127,11 @@ const REGROWTH_BYTES_MIN = 64 * 1024 * 1024;
 const ALLOCATING_BYTES_MIN = 128 * 1024;
 /** A smaller pool of buffers isn't worth a collection. */
 const IDLE_POOL_BYTES_MIN = 1024 * 1024;
+/**
+ * The pool alone causes a collection only after this many idle checks. The next burst has to regrow the heap and optimize
+ * code again, which costs a fifth more CPU time if a node pauses every few seconds.
+ */
+const POOL_IDLE_CHECKS = 20;
 
 /** Decides when a collection is due: once per idle period, if memory has grown since the last one. */
 export class IdleTime {
@@ -150,6 +155,11 @@ export class IdleTime {
   /** Whether the node has just become idle, and has no collection to wait for. Read it after each call of `isDue`. */
   get hasSettled(): boolean {
     return this.idleChecks === IDLE_CHECKS;
+  }
+
+  /** Whether the node has just been idle for long enough to release its pool of buffers. */
+  get releasesPool(): boolean {
+    return this.idleChecks === POOL_IDLE_CHECKS;
   }
 }
 
@@ -176,7 +186,7 @@ export function collectWhenIdle(shrinksHeap: boolean): void {
     lastUsedBytes = heap.used_heap_size;
     const isDue = idleTime.isDue(performance.eventLoopUtilization(now, last).utilization, bytes, wouldRegrow);
     // The pool's buffers become garbage, which only a collection frees.
-    if (isDue || (idleTime.hasSettled && BUFFERS.keptBytes >= IDLE_POOL_BYTES_MIN)) {
+    if (isDue || (idleTime.releasesPool && BUFFERS.keptBytes >= IDLE_POOL_BYTES_MIN)) {
       BUFFERS.clear();
       // A marking that starts under this flag also shrinks the heap. It is incremental, like any other.
       if (shrinksHeap) v8.setFlagsFromString('--optimize-for-size');
