@@ -129,7 +129,7 @@ const ALLOCATING_BYTES_MIN = 128 * 1024;
 const IDLE_POOL_BYTES_MIN = 1024 * 1024;
 /**
  * The pool alone causes a collection only after this many idle checks. The next burst has to regrow the heap and optimize
- * code again, which costs a fifth more CPU time if a node pauses every few seconds.
+ * code again, which is costly if a node pauses every few seconds.
  */
 const POOL_IDLE_CHECKS = 20;
 

@@ -43,3 +43,11 @@ test('the node settles once after each burst of work, and only after the collect
   expect(settledAt(0.9, 101 * MIB)).toEqual([]);
   expect(settledAt(0, 101 * MIB)).toEqual([3]);
 });
+
+test('the pool is released once in a long pause, and never in short ones', () => {
+  const idleTime = new IdleTime();
+  const releasedAt = (checks: number, busyShare: number): number[] =>
+    [...Array(checks).keys()].filter(() => !idleTime.isDue(busyShare, MIB) && idleTime.releasesPool);
+  for (let burst = 0; burst < 10; burst++) expect([releasedAt(1, 0.9), releasedAt(8, 0)]).toEqual([[], []]);
+  expect([releasedAt(1, 0.9), releasedAt(60, 0)]).toEqual([[], [19]]);
+});
