@@ -92,7 +92,6 @@ export class CollectionKey<T> {
     options: CollectionOptions | undefined,
   ) {
     checkOptions(options, ['as']);
-    // Copy the key, because the caller may reuse its bytes. `slice` wouldn't copy a Buffer.
     this.key = encodeKey(key);
     this.form = readChoice('as', options?.as, ['string', 'bytes', 'json']);
   }
