@@ -53,6 +53,8 @@ export class HttpExchange implements HttpRequest {
   readonly path: string;
   readonly query: string;
   private readonly authority: string | undefined;
+  /** After a call of `setHeader`, `writeHead` would take a slower path for all headers. */
+  private readonly responseHeaders: OutgoingHttpHeaders = { ...HEADERS };
 
   constructor(
     private readonly request: IncomingMessage,
@@ -91,7 +93,7 @@ export class HttpExchange implements HttpRequest {
   }
 
   setResponseHeader(name: string, value: string): void {
-    this.response.setHeader(name, value);
+    this.responseHeaders[name] = value;
   }
 
   readBody(bytesMax: number, done: Parameters<HttpRequest['readBody']>[1]): void {
@@ -149,7 +151,7 @@ export class HttpExchange implements HttpRequest {
     noteAllocation(bytes.length);
     const hasBody = status !== 204 && status !== 304;
     const content = hasBody ? { 'content-type': contentType, 'content-length': bytes.length } : {};
-    response.writeHead(status, { ...HEADERS, ...content, ...headers });
+    response.writeHead(status, Object.assign(this.responseHeaders, content, headers));
     if (!hasBody || this.method === 'HEAD') return void response.end();
     if (typeof body !== 'string') {
       bytes = holdBytes(body);
@@ -193,7 +195,7 @@ export class HttpExchange implements HttpRequest {
     response.on('drain', () => handler.onDrain());
     // Without `x-accel-buffering`, nginx buffers the events.
     response.writeHead(200, {
-      ...HEADERS,
+      ...this.responseHeaders,
       'content-type': contentType,
       connection: 'close',
       'x-accel-buffering': 'no',

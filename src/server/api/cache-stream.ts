@@ -27,6 +27,8 @@ export interface StreamListener {
   onEnd(failure: CacheFailure | null): void;
 }
 
+const IDLE: StreamListener = { onMessage: () => true, onEnd: () => undefined };
+
 export type StreamMethod = 'pipeline' | 'watch' | 'watchShardMap';
 
 /** An in-process client of one of the Cache service's streams. `message` is its first request, which it gives back to the pool. */
@@ -38,33 +40,34 @@ export class CacheStream {
   /** The pops that are on their way to the client. The handler stays open for them, so that a shutdown waits. */
   private deliveryCount = 0;
   private readonly timers: Timers;
+  private readonly stream: { -readonly [Name in keyof MessageStream]: MessageStream[Name] };
 
   constructor(
     { deps, session, span = null }: StreamCaller,
     method: StreamMethod,
     message: Uint8Array | null,
-    listener: StreamListener,
+    private listener: StreamListener,
   ) {
     this.timers = deps.timers;
+    const stream = (this.stream = {
+      span,
+      ...(listener.pool && { pool: listener.pool }),
+      correlationId: session.correlationId,
+      write: (bytes, onWritten) => {
+        if (this.isClosed) onWritten?.(false);
+        const hasRoom = !this.isClosed && this.listener.onMessage(bytes, onWritten && this.track(onWritten));
+        if (!hasRoom && method === 'pipeline') this.unreadBytes = bytes.length;
+        return hasRoom;
+      },
+      bufferedBytes: () => this.unreadBytes,
+      pause: () => undefined,
+      resume: () => undefined,
+      end: (failure) => {
+        if (!this.isClosed) this.listener.onEnd(failure);
+        this.close();
+      },
+    });
     this.timers.soon(() => {
-      const stream: MessageStream = {
-        span,
-        ...(listener.pool && { pool: listener.pool }),
-        correlationId: session.correlationId,
-        write: (bytes, onWritten) => {
-          if (this.isClosed) onWritten?.(false);
-          const hasRoom = !this.isClosed && listener.onMessage(bytes, onWritten && this.track(onWritten));
-          if (!hasRoom && method === 'pipeline') this.unreadBytes = bytes.length;
-          return hasRoom;
-        },
-        bufferedBytes: () => this.unreadBytes,
-        pause: () => undefined,
-        resume: () => undefined,
-        end: (failure) => {
-          if (!this.isClosed) listener.onEnd(failure);
-          this.close();
-        },
-      };
       if (method === 'watchShardMap') this.handler = session.cache[method](message ?? EMPTY_BYTES, stream);
       else {
         this.handler = session.cache[method](stream);
@@ -73,6 +76,32 @@ export class CacheStream {
         BUFFERS.give(message);
       }
     });
+  }
+
+  get isOpen(): boolean {
+    return !this.isClosed;
+  }
+
+  /** Sends another request's first message. The stream must be open and idle, and the login and pool the same. */
+  reuse({ session, span = null }: StreamCaller, message: Uint8Array, listener: StreamListener): void {
+    this.listener = listener;
+    this.stream.span = span;
+    this.stream.correlationId = session.correlationId;
+    this.timers.soon(() => {
+      if (!this.isClosed) this.handler?.onMessage(message);
+      BUFFERS.give(message);
+    });
+  }
+
+  /** Lets go of the finished request, so that its memory isn't kept until `reuse`. */
+  idle(): void {
+    this.listener = IDLE;
+    this.stream.span = null;
+  }
+
+  /** Lets the node end an idle stream. Unlike `close`, this takes effect before a login that ends in the same event. */
+  finish(): void {
+    if (!this.isClosed) this.handler?.onHalfClose();
   }
 
   send(message: Uint8Array): void {

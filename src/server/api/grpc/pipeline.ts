@@ -142,8 +142,6 @@ export class Pipeline
   /** Whether the current operation waits, or has waited, for the `FunctionLease`. Later operations stay behind it. */
   private leaseWait: 'none' | 'waiting' | 'over' = 'none';
   private nowMs: MonoMs = 0;
-  /** See `MessageStream.span`. */
-  private readonly requestSpan: Span | null | undefined;
   private readonly onLoginEnded = (): void => this.closeWhenIdle();
 
   // True if the next response should include a session.
@@ -168,7 +166,6 @@ export class Pipeline
     private readonly guard: OperationGuard,
   ) {
     guard.streams.add(this.onLoginEnded);
-    this.requestSpan = stream.span;
     this.responses = new PipelineResponseWriter(stream.pool);
     this.runner = new OperationRunner(deps, guard, CALL, this);
     this.cleanup = new SessionCleanup(deps);
@@ -403,7 +400,7 @@ export class Pipeline
 
   private beginSpan(): Span | null {
     const { tracer } = this.deps;
-    if (tracer === null || this.requestSpan !== undefined) return null;
+    if (tracer === null || this.stream.span !== undefined) return null;
     const { kind, header, bytes, keyStart, keyEnd } = this.reader;
     const span = tracer.beginRequest(
       'grpc',
@@ -504,7 +501,7 @@ export class Pipeline
     if (call !== null) context.span?.setKey(call.key);
     else if (deps.slowLog.remembersKeys(this.nowMs))
       operation.key = copyBytes(reader.bytes, reader.keyStart, reader.keyEnd);
-    return context.span ?? this.requestSpan ?? null;
+    return context.span ?? this.stream.span ?? null;
   }
 
   private onLookup({ token, ofShard, rejectionOfWrite }: PendingOperation): void {
@@ -520,17 +517,7 @@ export class Pipeline
    * ones until it finished. That would delay every caller of the SDK client, because they all share this stream.
    */
   private separateClient(): GatewayClient {
-    const { guard } = this;
-    return {
-      queue: new ClientQueue(),
-      mayCrossShards: true,
-      get linkOwner() {
-        return guard.login.principal.permissions.linkOwner;
-      },
-      window: this.window,
-      onWaiting: (token, why) => this.onWaiting(token, why),
-      onResult: (token, bytes, start, end) => this.onResult(token, bytes, start, end),
-    };
+    return new SeparateClient(this);
   }
 
   private isLedElsewhere(shard: number): boolean {
@@ -750,5 +737,27 @@ export class Pipeline
     this.message = null;
     this.forwardedShards.clear();
     this.responses.begin();
+  }
+}
+
+class SeparateClient implements GatewayClient {
+  readonly queue = new ClientQueue();
+  readonly mayCrossShards = true;
+  readonly window: Pipeline['window'];
+
+  constructor(private readonly pipeline: Pipeline) {
+    this.window = pipeline.window;
+  }
+
+  get linkOwner(): GatewayClient['linkOwner'] {
+    return this.pipeline.linkOwner;
+  }
+
+  onWaiting(token: number, why: Waiting): void {
+    this.pipeline.onWaiting(token, why);
+  }
+
+  onResult(token: number, bytes: Uint8Array, start: number, end: number): void {
+    this.pipeline.onResult(token, bytes, start, end);
   }
 }

@@ -28,6 +28,7 @@ import type {
 } from '../../../foundation/ports/index.js';
 import { CacheStream } from '../cache-stream.js';
 import type { ApiSession } from './deps.js';
+import { keepStream, takeStream } from './kept-streams.js';
 import type { RouteCall } from './route.js';
 
 export type Caller = Pick<RouteCall, 'deps' | 'session' | 'request'> & Partial<Pick<RouteCall, 'span'>>;
@@ -149,27 +150,35 @@ export function runOperations(
   let bytesLeft = caller.deps.limits.outputBytesMax;
   const resultOf = (reader: PipelineResponseReader): OperationResult => {
     const { found, applied, version, number, ttlMs, bytes, valueStart, valueEnd, errorReason } = reader;
-    const result = { found, applied, version, number, ttlMs, value: EMPTY_BYTES };
+    const result = (value: Uint8Array, error: QuorateError | null): OperationResult => ({
+      found,
+      applied,
+      version,
+      number,
+      ttlMs,
+      value,
+      error,
+    });
     if (errorReason !== 0)
-      return { ...result, error: new QuorateError(reasonFromNumber(errorReason), reader.error.message) };
+      return result(EMPTY_BYTES, new QuorateError(reasonFromNumber(errorReason), reader.error.message));
     if (applied) caller.request.caller.output?.keep(0);
     else if (valueEnd > valueStart && valueEnd - valueStart > bytesLeft) {
       const message = 'the values are larger than limits.outputBytesMax allows: request fewer keys';
-      return { ...result, error: new QuorateError('TOO_LARGE', message) };
+      return result(EMPTY_BYTES, new QuorateError('TOO_LARGE', message));
     }
     bytesLeft -= valueEnd - valueStart;
     const value = held?.add(bytes.subarray(valueStart, valueEnd)) ?? copyBytes(bytes, valueStart, valueEnd);
-    return { ...result, error: null, value };
+    return result(value, null);
   };
   if (missing === 0) return Promise.resolve(results);
   return new Promise((resolve, reject) => {
-    const stream = new CacheStream(caller, 'pipeline', writer.finish(), {
+    const stream = takeStream(caller, writer.finish(), {
       pool: BUFFERS,
       onMessage(bytes) {
         const reader = new PipelineResponseReader().reset(bytes);
         for (; reader.nextResult(); missing--) results[reader.id] = resultOf(reader);
         if (missing > 0) return true;
-        stream.close();
+        keepStream(caller, stream);
         resolve(results);
         return true;
       },
