@@ -142,7 +142,9 @@ export function createSystemEntropy(): Entropy {
       }
     },
     bytes(count) {
-      return randomFillSync(new Uint8Array(count));
+      const bytes = new Uint8Array(count);
+      for (let i = 0, word = 0; i < count; i++, word >>>= 8) bytes[i] = i % 4 === 0 ? (word = u32()) : word;
+      return bytes;
     },
   };
 }

@@ -296,10 +296,10 @@ export function pairOf(reply: DecodedReply): [DecodedReply, DecodedReply] {
 
 export function inPairs(reply: DecodedReply): [DecodedReply, DecodedReply][] {
   const items = itemsOf(reply);
-  return Array.from({ length: items.length >> 1 }, (_, i) => [
-    items[2 * i] as DecodedReply,
-    items[2 * i + 1] as DecodedReply,
-  ]);
+  const pairs: [DecodedReply, DecodedReply][] = [];
+  for (let i = 1; i < items.length; i += 2)
+    pairs.push([items[i - 1] as DecodedReply, items[i] as DecodedReply]);
+  return pairs;
 }
 
 export function ignore(): void {

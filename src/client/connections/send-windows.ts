@@ -78,9 +78,9 @@ export class SendWindows {
     return true;
   }
 
-  /** Records the size of the value in a read's response. */
+  /** Records the size of the value in a read's response. The extra byte keeps the mean from becoming a slow subnormal number. */
   noteValue(valueBytes: number): void {
-    this.valueBytesMean += (valueBytes - this.valueBytesMean) * WEIGHT;
+    this.valueBytesMean += (valueBytes + 1 - this.valueBytesMean) * WEIGHT;
   }
 
   /** Records the time between sending an operation and receiving its response. */

@@ -159,22 +159,36 @@ async function acquire(
 
 /** The public handle of a lease that has been taken. */
 export function lockOf(lease: Lease): Lock {
-  return {
-    token: lease.token,
-    get signal() {
-      return lease.signal;
-    },
-    get isHeld() {
-      return lease.isHeld;
-    },
-    async release(releaseOptions) {
-      checkOptions(releaseOptions, CALL_OPTIONS);
-      return lease.end(callOptionsOf(releaseOptions));
-    },
-    async [Symbol.asyncDispose]() {
-      await lease.end({}).catch(() => false);
-    },
+  return new HeldLock(lease);
+}
+
+/** An object literal's getters would keep each lease in memory until V8's next full collection. */
+class HeldLock implements Lock {
+  readonly token: number;
+  readonly #lease: Lease;
+
+  constructor(lease: Lease) {
+    this.token = lease.token;
+    this.#lease = lease;
+  }
+
+  get signal(): PlatformSignal {
+    return this.#lease.signal;
+  }
+
+  get isHeld(): boolean {
+    return this.#lease.isHeld;
+  }
+
+  /** Bound, so that it can be passed on as a callback. */
+  readonly release = async (options?: CallOptions): Promise<boolean> => {
+    checkOptions(options, CALL_OPTIONS);
+    return this.#lease.end(callOptionsOf(options));
   };
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#lease.end({}).catch(() => false);
+  }
 }
 
 /** The owner relies on only this fraction of the TTL, because clocks drift and timers fire late. */

@@ -144,6 +144,21 @@ const LEASE_EVENT = 'lease';
 const QUEUE_BYTES_MAX = 8 * 1024 * 1024;
 const ITEM_BYTES = 256;
 const FILTERS_MAX = 64;
+/** Events share their getters, because V8 keeps an object with a getter of its own until its next full collection. */
+const SOURCE = Symbol('source');
+interface HasSource {
+  readonly [SOURCE]: { readonly taken: WatchPosition; readonly clusterId: string; readonly key: Uint8Array };
+}
+const POSITION: PropertyDescriptor = {
+  get(this: HasSource): string {
+    return this[SOURCE].taken.toText(this[SOURCE].clusterId);
+  },
+};
+const KEY_BYTES: PropertyDescriptor = {
+  get(this: HasSource): Uint8Array {
+    return this[SOURCE].key.slice();
+  },
+};
 const TYPE_NAMES = new Map<number, string>(Object.entries(EventType).map(([name, number]) => [number, name]));
 
 /** An entry in the queue. It holds an event, a gap (`resync`), or only a new position. */
@@ -382,13 +397,16 @@ export class KeyWatch<T> implements Watch<T>, WatchStreamOwner {
     const { taken, clusterId, scope } = this;
     const type = message === 'resync' ? message : TYPE_NAMES.get(message.type);
     const event = { type, shard, version } as WatchEvent<T>;
-    Object.defineProperty(event, 'position', { get: () => taken.toText(clusterId) });
+    const source = { taken, clusterId, key: EMPTY_BYTES as Uint8Array };
+    Object.defineProperty(event, SOURCE, { value: source });
+    Object.defineProperty(event, 'position', POSITION);
     if (message === 'resync' || message.type === EventType.cleared) return event;
 
     const { name, hasValue, value } = message;
     const key = scope === null ? message.key : message.key.subarray(encodeKey(scope.prefix).length);
     Object.assign(event, { ...(name !== '' && { name }), key: textOf(key), value: undefined });
-    Object.defineProperty(event, 'keyBytes', { get: () => key.slice() });
+    source.key = key;
+    Object.defineProperty(event, 'keyBytes', KEY_BYTES);
     if (!hasValue) return event;
     if (this.form === 'raw') return Object.assign(event, { value: value.slice() });
     try {

@@ -81,7 +81,7 @@ export class PipelineRequestWriter {
     writer.begin({});
     write(writer);
     const { gaps } = writer;
-    const rest = writer.finish();
+    const rest = writer.w.detach(true);
     writer.gaps = null;
     idleWriters.push(writer);
     if (gaps.length === 0) return [rest];

@@ -57,7 +57,10 @@ export function decodeReply(bytes: Uint8Array, earlierParts: readonly Uint8Array
 }
 
 function decodeItems(reply: LazyReply): DecodedReply {
-  return 'items' in reply ? { type: reply.type, items: Array.from(reply.items, decodeItems) } : reply;
+  if (!('items' in reply)) return reply;
+  const items: DecodedReply[] = [];
+  for (const item of reply.items) items.push(decodeItems(item));
+  return { type: reply.type, items };
 }
 
 /**
@@ -164,8 +167,11 @@ function* itemsOfList(bytes: Uint8Array, depth: number): Generator<LazyReply> {
 function* itemsOfMap(bytes: Uint8Array, depth: number): Generator<LazyReply> {
   for (const r = new WireReader().reset(bytes); !r.atEnd;) {
     const tag = r.tag();
-    if (tag === ReplyMapTag.entries) yield* readEntry(r, depth);
-    else r.skip(tag);
+    if (tag === ReplyMapTag.entries) {
+      const [key, value] = readEntry(r, depth);
+      yield key;
+      yield value;
+    } else r.skip(tag);
   }
 }
 

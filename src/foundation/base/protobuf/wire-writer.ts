@@ -270,12 +270,15 @@ export class WireWriter extends ByteWriter {
     this.length += extra;
   }
 
-  /** Returns the message, and empties the writer. The caller owns the bytes, and gives them to the writer's pool. */
-  detach(): Uint8Array {
+  /**
+   * Returns the message, and empties the writer. The caller owns the bytes, and gives them to the writer's pool. A small
+   * message shares its buffer with others if it `isShortLived`.
+   */
+  detach(isShortLived = this.messagePool !== null): Uint8Array {
     const { length, messagePool } = this;
     if (messagePool === null ? length <= COPIED_BYTES_MAX : this.buffer === this.restingBuffer) {
       this.length = 0;
-      return this.buffer.slice(0, length);
+      return isShortLived ? shortLived.copy(this.buffer, 0, length) : this.buffer.slice(0, length);
     }
     const whole = this.view();
     this.lastPooledBytes = messagePool?.hasSize(length) === true ? length : 0;
