@@ -67,8 +67,12 @@ export function encodeCallValue(value: string | Pieced): Pieced {
 
 /** Throws the same errors as `encodeKey`, but encodes a string only if it might be invalid. */
 export function checkKey(key: unknown, name: string): Key {
-  const isValid = typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX && key.isWellFormed();
-  return isValid ? key : encodeKey(key, name);
+  return isValidText(key) ? key : encodeKey(key, name);
+}
+
+/** Whether the key is a string that is valid without having to be encoded. */
+export function isValidText(key: unknown): key is string {
+  return typeof key === 'string' && 3 * key.length <= KEY_BYTES_MAX && key.isWellFormed();
 }
 
 /** Returns bytes unchanged, a string as UTF-8, and anything else as JSON. Throws INVALID_ARGUMENT. */

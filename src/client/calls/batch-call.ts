@@ -17,11 +17,12 @@ import {
 } from '../../foundation/base/index.js';
 import { OperationKind } from '../../foundation/cache-codec/index.js';
 import type { Clock, Timers } from '../../foundation/ports/index.js';
-import { notSentInTime } from '../connections/operation.js';
+import { notSentInTime, type OperationReply } from '../connections/operation.js';
 import type { RouteTable } from '../connections/routing.js';
 import type { OperationBatch } from '../dispatch/operation-table.js';
-import type { Key } from '../keys-and-values.js';
-import type { Call } from './call.js';
+import { encodeCallKey, type Key } from '../keys-and-values.js';
+import type { Call, ReplyReader } from './call.js';
+import { GetGroup, type GetGroupOwner } from './get-group.js';
 import { KeyList, NO_ITEM, OrderedList, type ItemList } from './item-lists.js';
 
 /**
@@ -41,6 +42,8 @@ export interface BatchItems<T> {
   /** The errors of the items that are invalid, by index. They aren't sent, and their keys may be placeholders. */
   readonly invalid?: ReadonlyMap<number, QuorateError>;
   callOf(index: number): Call<T>;
+  /** Set if the calls are gets. The items that it `includes` may be read together, and then need no call. */
+  readonly gets?: { readonly read: ReplyReader<T>; includes(index: number): boolean };
 }
 
 export interface BatchCallDeps<T> {
@@ -52,6 +55,10 @@ export interface BatchCallDeps<T> {
    * item.
    */
   submit(call: Call<T>, timeoutMs: number, hasReplied: boolean): void;
+  /** Like `submit`, for a get that the dispatcher separates from its group, and accepts with `add`. */
+  adopt(call: Call<T>, add: (call: Call<T>) => number): void;
+  /** See `RequestDispatcher.groupOf`. */
+  groupOf(key: Uint8Array): number;
   onProgress(progress: { done: number; failed: number; total: number }): void;
   /** Called when no items are left to submit. */
   onDrained(): void;
@@ -65,9 +72,11 @@ interface ShardWindow {
   hasReplied: boolean;
 }
 
-export class BatchCall<T> {
+export class BatchCall<T> implements GetGroupOwner {
   private readonly waiting: ItemList;
   private readonly windows = new Map<GroupId, ShardWindow>();
+  /** The groups that are being filled. None stays here after the method that began it. */
+  private readonly groups = new Map<number, GetGroup>();
   private readonly results: ItemResult<T>[];
   private readonly beganAt: number;
   private done = 0;
@@ -99,7 +108,8 @@ export class BatchCall<T> {
   }
 
   submitAll(): void {
-    this.takeAll((item) => this.submit(item));
+    const remainingMs = this.remainingMs();
+    this.takeAll((item) => this.add(item, remainingMs));
   }
 
   /**
@@ -110,7 +120,7 @@ export class BatchCall<T> {
     if (kind === OperationKind.scan) return this.submitAll();
     for (const one of [key, ...otherKeys]) {
       for (let item = this.waiting.takeOfKey(one); item !== NO_ITEM; item = this.waiting.takeOfKey(one))
-        this.submit(item);
+        this.submit(item, this.remainingMs());
     }
     if (this.waiting.count === 0) this.deps.onDrained();
   }
@@ -134,19 +144,22 @@ export class BatchCall<T> {
       for (let item = waiting.takeOfShard(shard); item !== NO_ITEM; item = waiting.takeOfShard(shard))
         visit(item);
     }
+    this.submitGroups();
     this.deps.onDrained();
   }
 
   private fillWindows(): void {
     const { waiting, windows } = this;
     const openMax = Math.max(SHARD_WINDOW_ITEMS_MIN, WINDOW_ITEMS / windows.size);
+    const remainingMs = this.remainingMs();
     for (const { shard, openCount } of windows.values()) {
       for (let room = openMax - openCount; room > 0; room--) {
         const item = waiting.takeOfShard(shard);
         if (item === NO_ITEM) break;
-        this.submit(item);
+        this.add(item, remainingMs);
       }
     }
+    this.submitGroups();
     if (waiting.count === 0) this.deps.onDrained();
   }
 
@@ -166,26 +179,88 @@ export class BatchCall<T> {
     return (isForAll ? this.beganAt : repliedAt) + timeoutMs - this.deps.clock.monoMs();
   }
 
-  private submit(item: number): void {
-    const window = this.windows.get(this.waiting.shardOf(item)) as ShardWindow;
-    const call = this.items.callOf(item);
-    const end = (result: ItemResult<T>): void => {
-      window.openCount--;
-      window.hasReplied ||= result.ok;
-      this.settle(item, result);
-      this.scheduleFill();
-    };
-    const fail = (error: unknown): void =>
-      QuorateError.is(error) ? end({ ok: false, error }) : this.failWaiting(error);
-    call.settleWith((value) => end({ ok: true, value }), fail);
+  /** Submits the item, or puts it in a group. */
+  private add(item: number, remainingMs: number): void {
+    const { gets, invalid, keys } = this.items;
+    if (gets?.includes(item) !== true || invalid?.has(item) === true) return this.submit(item, remainingMs);
+    const key = encodeCallKey(keys[item]);
+    const id = this.deps.groupOf(key);
+    if (id < 0) return this.submit(item, remainingMs);
+    const group = this.groups.get(id);
+    if (group === undefined) return void this.groups.set(id, new GetGroup(item, this));
+    group.add(item, key);
+    this.windowOf(item).openCount++;
+    if (!group.isFull) return;
+    this.groups.delete(id);
+    this.submit(group.firstItem, remainingMs, group);
+  }
+
+  private submitGroups(): void {
+    if (this.groups.size === 0) return;
+    const groups = [...this.groups.values()];
+    this.groups.clear();
+    for (const group of groups) this.submit(group.firstItem, this.remainingMs(), group);
+  }
+
+  private submit(item: number, remainingMs: number, group: GetGroup | null = null): void {
+    const window = this.windowOf(item);
+    const call = this.callOf(item, group);
     window.openCount++;
     const invalid = this.items.invalid?.get(item);
-    if (invalid !== undefined) return fail(invalid);
+    if (invalid !== undefined) return call.fail(invalid);
     try {
-      this.deps.submit(call, this.remainingMs(), window.hasReplied);
+      this.deps.submit(call, remainingMs, window.hasReplied);
     } catch (error) {
-      fail(error);
+      call.fail(error);
     }
+  }
+
+  /** If a group's get fails before its further items are separated, they fail too. */
+  private callOf(item: number, group: GetGroup | null): Call<T> {
+    const call = this.items.callOf(item);
+    if (group !== null && group.keys.length > 0) {
+      call.further = group;
+      call.otherKeys = group.keys;
+    }
+    call.settleWith(
+      (value) => this.end(item, { ok: true, value }),
+      (error) => {
+        this.fail(item, error);
+        group?.takeRest((further) => this.fail(further, error));
+      },
+    );
+    return call;
+  }
+
+  onItemReply(item: number, reply: OperationReply, key: Uint8Array): void {
+    let value: T;
+    try {
+      value = this.items.gets?.read(reply, key) as T;
+    } catch (error) {
+      return this.fail(item, error);
+    }
+    this.end(item, { ok: true, value });
+  }
+
+  separateItem(item: number, add: (get: Call<unknown>) => number): void {
+    this.deps.adopt(this.callOf(item, null), add);
+  }
+
+  private fail(item: number, error: unknown): void {
+    if (QuorateError.is(error)) this.end(item, { ok: false, error });
+    else this.failWaiting(error);
+  }
+
+  private end(item: number, result: ItemResult<T>): void {
+    const window = this.windowOf(item);
+    window.openCount--;
+    window.hasReplied ||= result.ok;
+    this.settle(item, result);
+    this.scheduleFill();
+  }
+
+  private windowOf(item: number): ShardWindow {
+    return this.windows.get(this.waiting.shardOf(item)) as ShardWindow;
   }
 
   private settle(item: number, result: ItemResult<T>): void {
@@ -258,7 +333,8 @@ export function unwrapAll<T>(results: readonly ItemResult<T>[], keys: readonly u
   const values: T[] = [];
   const failures = new Map<ErrorReason, FailuresOfReason>();
   let failedCount = 0;
-  for (const [index, result] of results.entries()) {
+  for (let index = 0; index < results.length; index++) {
+    const result = results[index] as ItemResult<T>;
     if (result.ok) {
       values.push(result.value);
       continue;

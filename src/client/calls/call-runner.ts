@@ -116,7 +116,10 @@ export class CallRunner {
       items.callOf(0); // validates the options
       const batch = { timeoutMs, isForAll: options?.deadline !== undefined, repliedAt: clock.monoMs() };
       const batchCall: BatchCall<T> = new BatchCall(items, batch, {
-        ...{ clock, timers, routes: dispatcher.routes, resolve },
+        clock,
+        timers,
+        routes: dispatcher.routes,
+        resolve,
         reject: (error) => reject(error instanceof BatchError ? withOperation(name, error) : error),
         submit: (call, remainingMs, hasReplied) => {
           if (signal?.aborted === true) throw signal.reason;
@@ -131,6 +134,14 @@ export class CallRunner {
           call.hasDefaultDeadline = this.hasDefaultDeadline(options);
           this.submit(call, remainingMs, signal, span, batch);
         },
+        adopt: (call, add) => {
+          breakers?.admit(call);
+          call.hasDefaultDeadline = this.hasDefaultDeadline(options);
+          call.traceParent = span?.traceParent ?? '';
+          const handle = add(call);
+          if (signal !== null) this.cancelOnAbort(call, handle, signal);
+        },
+        groupOf: (key) => dispatcher.groupOf(key),
         onProgress: (progress) => onProgress && events.callListener('onProgress', onProgress, progress),
         onDrained: () => void this.batchCalls.delete(batchCall),
       });

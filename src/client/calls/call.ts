@@ -8,7 +8,12 @@ import {
 } from '../../foundation/cache-codec/index.js';
 import { rejectInCaller } from './call-errors.js';
 import type { AbortSignals, AbortSource } from './waits.js';
-import { NO_KEYS, type ClientOperation, type OperationReply } from '../connections/operation.js';
+import {
+  NO_KEYS,
+  type ClientOperation,
+  type FurtherReads,
+  type OperationReply,
+} from '../connections/operation.js';
 
 /** Converts a response to the caller's result. If it throws, the call rejects. */
 export type ReplyReader<T> = (reply: OperationReply, key?: Uint8Array) => T;
@@ -31,6 +36,7 @@ export class Call<T> implements ClientOperation {
   private reject: ((error: unknown) => void) | null = null;
   database = 0;
   otherKeys = NO_KEYS;
+  further: FurtherReads | null = null;
   listsAllKeys = false;
   value: Pieced = EMPTY_BYTES;
   expiryKind: CacheExpiryKind = CacheExpiryKind.none;

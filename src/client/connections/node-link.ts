@@ -13,7 +13,7 @@ import {
   type SessionMessage,
 } from '../../foundation/cache-codec/index.js';
 import type { ClientStream, ClientTransport, Clock, Entropy } from '../../foundation/ports/index.js';
-import { isRead, operationBytes, writeOperation, type ClientOperation } from './operation.js';
+import { isRead, operationBytes, weightOf, writeOperation, type ClientOperation } from './operation.js';
 import { ReplyParts } from './reply-parts.js';
 import { SendWindows, type InFlight } from './send-windows.js';
 
@@ -138,7 +138,7 @@ export class NodeLink {
       this.timed = null;
       this.windows.noteRoundTrip(this.ports.clock.monoMs() - this.timedSince);
     }
-    if (this.windows.remove(inFlight, bytes, isRead(operation))) this.owner.onRoom(this);
+    if (this.windows.remove(inFlight, bytes, isRead(operation), weightOf(operation))) this.owner.onRoom(this);
   }
 
   /** Does nothing unless the stream is idle, and its address is due for another attempt. */
@@ -270,7 +270,7 @@ export class NodeLink {
     this.batchCount++;
     this.batchBytes += bytes;
     if (this.sentCount === 0) this.waitingSince = this.ports.clock.monoMs();
-    this.windows.add(inFlight, bytes, isRead(operation));
+    this.windows.add(inFlight, bytes, isRead(operation), weightOf(operation));
     if (this.timed === null) {
       this.timed = operation;
       this.timedSince = this.ports.clock.monoMs();

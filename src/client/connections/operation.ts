@@ -44,6 +44,16 @@ export interface OperationReply {
   readonly ttlMs: number;
 }
 
+/** Receives the results for the `otherKeys` of a get that asks for them too (docs/design/clients.md#batches-of-reads). */
+export interface FurtherReads {
+  /** The total size of those keys. */
+  readonly bytes: number;
+  /** `position` is the key's index in `otherKeys`. */
+  onReply(position: number, reply: OperationReply): void;
+  /** Calls `add` with a get for each key that has no result. `add` returns the get's handle. */
+  separate(add: (position: number, get: ClientOperation) => number): void;
+}
+
 /**
  * Fields that the operation's kind doesn't use are zero or empty. `key` and `value` must not change while the operation
  * is pending.
@@ -57,8 +67,10 @@ export interface ClientOperation {
    * dummy `key` that was chosen only because it hashes to the desired shard.
    */
   readonly database?: number;
-  /** Its keys other than `key`. The dispatcher uses them to keep calls in order, and doesn't send them. */
-  readonly otherKeys?: readonly Uint8Array[];
+  /** Its keys other than `key`. The dispatcher uses them to keep calls in order, and sends them only with `further`. */
+  otherKeys?: readonly Uint8Array[];
+  /** Set for a get that also asks for its `otherKeys`. The dispatcher clears both fields when it separates them. */
+  further?: FurtherReads | null;
   /** Set for a transaction or a `call` that is known to use no keys but `key` and `otherKeys`. */
   readonly listsAllKeys?: boolean;
   /** The value to write. For a transaction, a scan or a `call` (any Redis command), this is the encoded message. */
@@ -155,7 +167,20 @@ export function dependsOnCluster({ kind, expectedVersion }: ClientOperation): bo
 const OPERATION_OVERHEAD_BYTES = 64;
 
 export function operationBytes(operation: ClientOperation): number {
-  return operation.key.length + piecedLength(operation.value) + OPERATION_OVERHEAD_BYTES;
+  const { key, value, further } = operation;
+  return key.length + piecedLength(value) + (further?.bytes ?? 0) + OPERATION_OVERHEAD_BYTES;
+}
+
+export function furtherKeysOf({
+  further = null,
+  otherKeys = NO_KEYS,
+}: ClientOperation): readonly Uint8Array[] {
+  return further === null ? NO_KEYS : otherKeys;
+}
+
+/** How many operations it counts as in limits, where each further key counts as one. */
+export function weightOf(operation: ClientOperation): number {
+  return 1 + furtherKeysOf(operation).length;
 }
 
 /** Writes the operation to a message, with this ID. `compressed` replaces its value. */
@@ -170,7 +195,16 @@ export function writeOperation(
   const mode = compressed !== null ? 'compressed' : operation.staysPlain === true ? 'staysPlain' : 'usual';
   switch (kind) {
     case OperationKind.get:
-      w.get(id, key, withMeta, operation.ttlOnly, operation.envelopeOnly, operation.isUncounted, withMeta);
+      w.get(
+        id,
+        key,
+        withMeta,
+        operation.ttlOnly,
+        operation.envelopeOnly,
+        operation.isUncounted,
+        withMeta,
+        furtherKeysOf(operation),
+      );
       return;
     case OperationKind.set:
       w.set(id, key, value, expiryKind, expiryMs, condition, keepTtl, mode);

@@ -33,10 +33,10 @@ export class InFlight {
   bytes = 0;
   readCount = 0;
 
-  change(sign: 1 | -1, bytes: number, isRead: boolean): void {
-    this.count += sign;
-    this.bytes += sign * bytes;
-    if (isRead) this.readCount += sign;
+  change(count: number, bytes: number, isRead: boolean): void {
+    this.count += count;
+    this.bytes += bytes;
+    if (isRead) this.readCount += count;
   }
 }
 
@@ -60,17 +60,17 @@ export class SendWindows {
     return false;
   }
 
-  add(shard: InFlight, bytes: number, isRead: boolean): void {
+  add(shard: InFlight, bytes: number, isRead: boolean, weight = 1): void {
     if (shard.count === 0) this.activeCount++;
-    shard.change(1, bytes, isRead);
-    this.total.change(1, bytes, isRead);
+    shard.change(weight, bytes, isRead);
+    this.total.change(weight, bytes, isRead);
     if (this.total.bytes >= BYTES_MAX) this.isNodePaused = true;
   }
 
   /** Returns true if waiting operations should ask again. That takes half a window, so that it isn't after every response. */
-  remove(shard: InFlight, bytes: number, isRead: boolean): boolean {
-    shard.change(-1, bytes, isRead);
-    this.total.change(-1, bytes, isRead);
+  remove(shard: InFlight, bytes: number, isRead: boolean, weight = 1): boolean {
+    shard.change(-weight, -bytes, isRead);
+    this.total.change(-weight, -bytes, isRead);
     if (shard.count === 0) this.activeCount--;
     if (this.total.bytes <= BYTES_MAX / 2) this.isNodePaused = false;
     if (!this.isWanted || 2 * this.useOf(shard) > this.size) return false;

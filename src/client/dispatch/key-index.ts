@@ -36,7 +36,7 @@ class KeyUse {
   isSuperseded = false;
 
   constructor(
-    readonly pendingIndex: number,
+    public pendingIndex: number,
     readonly key: Uint8Array,
     readonly hash: number,
     readonly isWrite: boolean,
@@ -174,6 +174,30 @@ export class KeyIndex {
   }
 
   /**
+   * Lets other operations, which `add` wasn't called for, take this one's place on some of its keys. `heirs` has one of them,
+   * or -1, for each key after the first.
+   */
+  handOver(pendingIndex: number, heirs: readonly number[]): void {
+    let previous = this.firstUseOf(pendingIndex);
+    for (const heir of heirs) {
+      const use = previous?.sibling ?? null;
+      if (heir === NONE) previous = use;
+      else this.uses[heir] = use;
+      if (heir === NONE || previous === null || use === null) continue;
+      previous.sibling = use.sibling;
+      use.sibling = null;
+      use.pendingIndex = heir;
+    }
+  }
+
+  /** Whether a write to this key, or to one with the same hash, is pending. */
+  hasWrite(key: Uint8Array): boolean {
+    this.hashNewKeys();
+    const last = this.lastUses.get(hashOfKey(key) | 0);
+    return last !== null && (last.isWrite || last.earlierWrite() !== null);
+  }
+
+  /**
    * Returns an earlier operation that shares a key with this one and that `matches`, or -1. Two reads don't count. On each
    * key, it looks no further than the closest write.
    */
@@ -227,11 +251,15 @@ export class KeyIndex {
   }
 
   private firstUseOf(pendingIndex: number): KeyUse | null {
+    this.hashNewKeys();
+    return this.uses[pendingIndex] as KeyUse | null;
+  }
+
+  private hashNewKeys(): void {
     let at = this.lastNew;
     this.lastNew = NONE;
     while (at !== NONE && this.before[at] !== NONE) at = this.before[at] as number;
     for (; at !== NONE; at = this.after[at] as number) this.hashKeysOf(at);
-    return this.uses[pendingIndex] as KeyUse | null;
   }
 
   private hashKeysOf(pendingIndex: number): void {

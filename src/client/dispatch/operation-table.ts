@@ -6,7 +6,14 @@
  * matches no operation's ID, and is dropped.
  */
 import { assert, QuorateError, type MonoMs } from '../../foundation/base/index.js';
-import { isRead, orderedKeysOf, type ClientOperation } from '../connections/operation.js';
+import {
+  furtherKeysOf,
+  isRead,
+  NO_KEYS,
+  operationBytes,
+  orderedKeysOf,
+  type ClientOperation,
+} from '../connections/operation.js';
 import type { ClientSession } from './client-session.js';
 import { KeyIndex, type IndexedOperations, type Relation } from './key-index.js';
 
@@ -81,6 +88,8 @@ export class OperationTable {
   /** The share of `count` and `bytes` that belongs to batch calls. */
   batchedCount = 0;
   batchedBytes = 0;
+  /** The number of further keys that the gets of batch calls have. `count` and `batchedCount` don't include them. */
+  furtherCount = 0;
 
   /** Adds an operation without putting it in a list. */
   add(
@@ -90,16 +99,68 @@ export class OperationTable {
     bytes: number,
     batch: OperationBatch | null = null,
   ): number {
+    const pendingIndex = this.addRow(
+      operation,
+      queue,
+      operation.barrier || ++this.lastNumber,
+      deadline,
+      bytes,
+      batch,
+    );
+    this.keys.add(pendingIndex);
+    this.furtherCount += furtherKeysOf(operation).length;
+    return pendingIndex;
+  }
+
+  /**
+   * Makes a get an ordinary one. Each of its further keys that has no result gets an operation of its own, at the same place in
+   * the call order. Returns those operations, which aren't in any list yet. The get must not count in a send window.
+   */
+  separate(pendingIndex: number): number[] {
+    const get = this.operation(pendingIndex);
+    const { length } = furtherKeysOf(get);
+    const added: number[] = [];
+    const heirs = new Array<number>(length).fill(NO_INDEX);
+    get.further?.separate((position, heir) => {
+      heirs[position] = this.addRow(
+        heir,
+        this.queueOf(pendingIndex),
+        this.numberOf(pendingIndex),
+        this.deadlineOf(pendingIndex),
+        operationBytes(heir),
+        this.batchOf(pendingIndex),
+      );
+      added.push(heirs[position]);
+      return heirs[position];
+    });
+    if (added.length > 0) this.keys.handOver(pendingIndex, heirs);
+    const freedBytes = get.further?.bytes ?? 0;
+    (this.sizes[pendingIndex] as number) -= freedBytes;
+    this.bytes -= freedBytes;
+    this.batchedBytes -= freedBytes;
+    this.furtherCount -= length;
+    get.further = null;
+    get.otherKeys = NO_KEYS;
+    return added;
+  }
+
+  private addRow(
+    operation: ClientOperation,
+    queue: number,
+    number: number,
+    deadline: MonoMs,
+    bytes: number,
+    batch: OperationBatch | null,
+  ): number {
     if (this.count * 2 >= this.capacity) this.grow();
     const pendingIndex = this.freeIndexes[this.count] as number;
     this.operations[pendingIndex] = operation;
     this.queues[pendingIndex] = queue;
-    this.numbers[pendingIndex] = operation.barrier || ++this.lastNumber;
+    this.numbers[pendingIndex] = number;
     this.deadlines[pendingIndex] = deadline;
     this.sizes[pendingIndex] = bytes;
     this.batches[pendingIndex] = batch;
     this.giveId(pendingIndex);
-    this.keys.add(pendingIndex);
     this.count++;
     this.bytes += bytes;
     if (batch !== null) {
@@ -116,6 +177,7 @@ export class OperationTable {
     if (this.places[pendingIndex] !== Place.free)
       assert(false, `operation ${pendingIndex} is still in a list`);
     this.keys.remove(pendingIndex);
+    this.furtherCount -= furtherKeysOf(operation).length;
     this.operations[pendingIndex] = null;
     this.rejections[pendingIndex] = null;
     this.setSession(pendingIndex, null, 0);
@@ -239,6 +301,11 @@ export class OperationTable {
   /** Whether an earlier write to one of the operation's keys is pending. */
   followsWrite(pendingIndex: number): boolean {
     return this.keys.followsWrite(pendingIndex);
+  }
+
+  /** See `KeyIndex.hasWrite`. */
+  hasWriteTo(key: Uint8Array): boolean {
+    return this.keys.hasWrite(key);
   }
 
   /** See `KeyIndex.findClosest`. */
@@ -446,7 +513,7 @@ export function checkRoomForCall(table: OperationTable, limits: PendingLimits, b
 
 /** Throws OVERLOADED if batch calls are at their limit. */
 export function checkRoomForBatch(table: OperationTable, limits: PendingLimits): void {
-  const { batchedCount: count, batchedBytes: bytes } = table;
+  const [count, bytes] = [table.batchedCount + table.furtherCount, table.batchedBytes];
   if (count >= limits.pendingCountMax || bytes >= limits.pendingBytesMax) throw overloaded(count, bytes);
 }
 

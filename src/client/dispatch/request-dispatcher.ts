@@ -44,6 +44,7 @@ import {
   noReplyInTime,
   notSentInTime,
   operationBytes,
+  weightOf,
   withoutSession,
   type ClientOperation,
 } from '../connections/operation.js';
@@ -212,7 +213,7 @@ export class RequestDispatcher {
 
   /** The number of pending operations. */
   get pendingCount(): number {
-    return this.queues.table.count;
+    return this.queues.table.count + this.queues.table.furtherCount;
   }
 
   /**
@@ -271,6 +272,11 @@ export class RequestDispatcher {
       this.queues.lowerBarrier(barrier);
       this.scheduleTurn();
     }
+  }
+
+  /** See `ShardQueues.groupOf`. */
+  groupOf(key: Uint8Array): number {
+    return this.queues.groupOf(key);
   }
 
   /** See `ShardQueues.watchOperationsOn`. */
@@ -402,7 +408,7 @@ export class RequestDispatcher {
     this.askForSession(now);
     this.closeSessions();
     for (const link of this.links) link.flush();
-    if (this.turnRoom === 0) queues.wakeAll();
+    if (this.turnRoom <= 0) queues.wakeAll();
     this.scheduleTurn();
   }
 
@@ -480,9 +486,9 @@ export class RequestDispatcher {
     const queue = queues.queueOf(pendingIndex);
     const { shard, inFlight } = queue;
     queues.onSent(pendingIndex);
-    this.turnRoom--;
-    this.orderMark++;
     const operation = table.operation(pendingIndex);
+    this.turnRoom -= weightOf(operation);
+    this.orderMark++;
     const compressed = this.compressor.compressedValueOf(operation, this.routes);
     link.add(
       inFlight,
@@ -580,10 +586,19 @@ export class RequestDispatcher {
     BUFFERS.give(plain);
   }
 
+  private onFurtherResult(pendingIndex: number, link: NodeLink): void {
+    const { reader, queues } = this;
+    link.windows.noteValue(reader.valueEnd - reader.valueStart);
+    if (reader.errorReason === 0 && !queues.hasOvertakenGrouped(pendingIndex))
+      queues.table.operation(pendingIndex).further?.onReply(reader.furtherKey - 1, reader);
+  }
+
   private onResult(pendingIndex: number, link: NodeLink): void {
     const { reader, queues } = this;
+    if (reader.furtherKey !== 0) return this.onFurtherResult(pendingIndex, link);
     this.settle(pendingIndex);
-    if (queues.repeatsRead(pendingIndex)) return;
+    if (queues.repeatsRead(pendingIndex, reader.errorReason !== 0)) return;
+    queues.separate(pendingIndex);
     if (reader.errorReason !== 0) {
       const failure = this.onRejection(pendingIndex, link);
       if (failure !== null)

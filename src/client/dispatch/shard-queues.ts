@@ -18,6 +18,8 @@
  * - A write is *superseded*, and isn't retried, if a later operation on its key has completed or may have taken effect.
  *   That happens without a session, or after an error that the shard stores. A transaction counts as an operation on all
  *   of its keys, and a clear as an operation on every key.
+ * - An independent get may have *further keys*, but only in its first attempt. Those without a result are then *separated*:
+ *   they become gets of their own, with its place in the order. A later read that has overtaken one of them is repeated.
  * - A call on all shards, such as a clear, raises a barrier. It waits for all earlier operations, and holds back all later
  *   ones until it finishes, no matter how often it restarts.
  *
@@ -200,6 +202,8 @@ export class ShardQueues<Stream> {
   private readonly onceHeld = new Set<number>();
   /** The held operations, by the operation that they wait for. Some may have ended since. */
   private readonly waiters = new Map<number, Set<number>>();
+  /** The pending gets that have or had further keys, and those that were separated from them. */
+  private readonly grouped = new Set<number>();
 
   constructor(usesSessions: boolean) {
     this.sessions = new ClientSessions(usesSessions);
@@ -228,7 +232,33 @@ export class ShardQueues<Stream> {
     table.insert(queue.fresh, pendingIndex);
     if (isUnordered(queue)) this.outOfLine.add(pendingIndex);
     this.markReady(queue);
+    if (operation.further) {
+      this.grouped.add(pendingIndex);
+      if (!isIndependent(queue)) this.separate(pendingIndex);
+    }
     return pendingIndex;
+  }
+
+  /** Returns a number that is the same for all keys that may be read by one get, or -1 if a read of the key may have to wait. */
+  groupOf(key: Uint8Array): number {
+    const main = this.mainQueueOf(0, key);
+    const mayWait = this.writeCount > 0 && (main.unknownWrites > 0 || this.table.hasWriteTo(key));
+    return mayWait ? -1 : main.index;
+  }
+
+  /** Does nothing unless the operation has further keys. */
+  separate(pendingIndex: number): void {
+    const { table } = this;
+    if (!table.operation(pendingIndex).further) return;
+    const from = this.queueOf(pendingIndex);
+    const place = table.placeOf(pendingIndex) === Place.rejected ? Place.rejected : Place.fresh;
+    for (const added of table.separate(pendingIndex)) {
+      const queue = isIndependent(from) ? from : this.queueFor(table.operation(added), Lane.main);
+      table.setQueue(added, queue.index);
+      table.insert(listOf(queue, place), added);
+      this.grouped.add(added);
+      this.markReady(queue);
+    }
   }
 
   /** An operation that would be in line goes to `Lane.across` if it has keys in other shards. */
@@ -629,21 +659,51 @@ export class ShardQueues<Stream> {
     this.onLeaving(queue, operation);
     if (this.outOfLine.size > 0 && this.outOfLine.delete(pendingIndex)) this.onceHeld.delete(pendingIndex);
     if (this.waiters.size > 0) this.wakeWaitersOf(pendingIndex);
+    if (this.grouped.size > 0) this.grouped.delete(pendingIndex);
     if (queue.isLosingKeys) this.markReady(queue);
     if (this.barriers.length > 0 && !this.isBeforeBarrier(queue)) this.wakeAll();
     this.leaveSession(pendingIndex, queue);
     return table.release(pendingIndex);
   }
 
-  /** Call this when an operation has a response. Returns true if it is a read that may have overtaken a write, and is sent again. */
-  repeatsRead(pendingIndex: number): boolean {
+  /**
+   * Call this when an operation has a response. Returns true if it is a read that is sent again. That happens if it may have
+   * overtaken a write or a grouped read, or if one of its further keys may be the cause of its error.
+   */
+  repeatsRead(pendingIndex: number, isError = false): boolean {
     const { table } = this;
     const queue = this.queueOf(pendingIndex);
+    if ((isError && table.operation(pendingIndex).further) || this.hasOvertakenGrouped(pendingIndex)) {
+      this.moveBack(pendingIndex, queue, queue, queue.fresh);
+      return true;
+    }
     if (table.numberOf(pendingIndex) <= queue.firstMissed || !isRead(table.operation(pendingIndex)))
       return false;
     this.moveBack(pendingIndex, queue, queue);
     return true;
   }
+
+  /** Whether this sent read has a key that an earlier call has yet to read, because it was one of a group. */
+  hasOvertakenGrouped(pendingIndex: number): boolean {
+    if (this.grouped.size === 0) return false;
+    const { table } = this;
+    const { lane, sent, fresh, rejected } = this.queueOf(pendingIndex);
+    const number = table.numberOf(pendingIndex);
+    return (
+      lane === Lane.reads &&
+      (hasEarlier(table, sent, number) ||
+        hasEarlier(table, fresh, number) ||
+        hasEarlier(table, rejected, number)) &&
+      table.findClosestOnKeys(pendingIndex, this.relationOfGrouped) !== NO_INDEX
+    );
+  }
+
+  private readonly relationOfGrouped = (earlier: number, later: number): Relation => {
+    const { table } = this;
+    const isInQueue = table.queueOf(earlier) === table.queueOf(later);
+    const isEarlierCall = table.numberOf(earlier) < table.numberOf(later);
+    return isInQueue && isEarlierCall && this.grouped.has(earlier) ? 'awaited' : 'unrelated';
+  };
 
   /**
    * A server rejected the operation. Returns null if it will be retried, and otherwise the error to release it with.
@@ -761,6 +821,7 @@ export class ShardQueues<Stream> {
     table.renew(pendingIndex);
     table.setQueue(pendingIndex, to.index);
     table.insert(list, pendingIndex);
+    this.separate(pendingIndex);
     this.markReady(to);
   }
 
@@ -768,6 +829,7 @@ export class ShardQueues<Stream> {
   private move(pendingIndex: number, to: ShardQueue<Stream>, place: Place): void {
     const { table } = this;
     const from = this.queueOf(pendingIndex);
+    this.separate(pendingIndex);
     this.leaveSession(pendingIndex, from);
     table.remove(listOf(from, table.placeOf(pendingIndex)), pendingIndex);
     table.setQueue(pendingIndex, to.index);
@@ -864,6 +926,7 @@ export class ShardQueues<Stream> {
     // Operations that have stepped aside get back in line, because their keys may have gone different ways.
     for (const queue of losing) {
       const lane = queue.lane === Lane.aside ? Lane.main : queue.lane;
+      for (const pendingIndex of this.indexesIn(queue.fresh)) this.separate(pendingIndex);
       for (const pendingIndex of this.indexesIn(queue.rejected, queue.held, queue.fresh)) {
         const target = this.queueFor(this.table.operation(pendingIndex), lane);
         const from = this.table.placeOf(pendingIndex);

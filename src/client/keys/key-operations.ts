@@ -15,13 +15,14 @@ import {
   type WriteOptions,
 } from '../client-options.js';
 import { isWrongType } from '../connections/operation.js';
-import { checkKey, type Key, type Value } from '../keys-and-values.js';
+import { checkKey, isValidText, type Key, type Value } from '../keys-and-values.js';
 import {
   Deferred,
   deferredCall,
   hasKnownTags,
   liveCall,
   liveCallWith,
+  replyReaderOf,
   sharedReplyReader,
   ttlOf,
   type LiveReader,
@@ -191,7 +192,12 @@ export class KeyOperations implements KeyClient {
         const items = itemsOf(keys);
         list = items.keys;
         return {
-          ...items,
+          keys: list,
+          invalid: items.invalid,
+          gets: {
+            read: replyReaderOf(this.deps, settings, reader, defer, null),
+            includes: (index) => !hasKnownTags(this.deps, list[index] as Key),
+          },
           callOf: (index) => deferredCall(this.deps, list[index] as Key, settings, reader, defer),
         };
       });
@@ -322,7 +328,7 @@ function affectsTagChecks(options: ReadOptions | undefined): boolean {
 function itemsOf(given: Iterable<Key>): { keys: Key[]; invalid: Map<number, QuorateError> } {
   const invalid = new Map<number, QuorateError>();
   const keys = listOf('keys', given).map((key, i) =>
-    checkItem(invalid, i, () => checkKey(key, `keys[${i}]`)),
+    isValidText(key) ? key : checkItem(invalid, i, () => checkKey(key, `keys[${i}]`)),
   );
   return { keys, invalid };
 }

@@ -126,7 +126,8 @@ export function liveCallWith<T>(key: Key, options: LiveOptions | undefined, read
   return call;
 }
 
-function replyReaderOf<T, Later>(
+/** `started` is the check of the tags that the key's value had when this client last saw it. */
+export function replyReaderOf<T, Later>(
   deps: ClientDeps,
   options: LiveOptions | undefined,
   reader: LiveReader<T>,

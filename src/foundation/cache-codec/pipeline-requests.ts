@@ -51,6 +51,10 @@ const LONG_TAG_BYTES = 2;
 /** A shorter value is cheaper to copy than to keep as a piece. */
 const PIECE_BYTES_MIN = 1024;
 
+/** A node reads at most this many of a get's `further_keys`. */
+export const FURTHER_KEYS_MAX = 127;
+const NO_KEYS: readonly Uint8Array[] = [];
+
 /** How a set or a compare-and-set treats its value. `compressed` means that the value is in that form already. */
 export type ValueMode = 'usual' | 'staysPlain' | 'compressed';
 
@@ -142,19 +146,28 @@ export class PipelineRequestWriter {
     envelopeOnly = false,
     isUncounted = false,
     acceptsCompressed = false,
+    furtherKeys = NO_KEYS,
   ): void {
-    const bytes =
+    let bytes =
       flagFieldBytes(withMeta) +
       flagFieldBytes(ttlOnly) +
       flagFieldBytes(envelopeOnly) +
       flagFieldBytes(isUncounted) +
       flagFieldBytes(acceptsCompressed);
+    for (const { length } of furtherKeys) bytes += 1 + varintBytes(length) + length;
     let at = this.open(id, key, OperationKind.get, bytes);
     at = putFlagField(this.w.buffer, at, GetOperationTag.withMeta, withMeta);
     at = putFlagField(this.w.buffer, at, GetOperationTag.ttlOnly, ttlOnly);
     at = putFlagField(this.w.buffer, at, GetOperationTag.envelopeOnly, envelopeOnly);
     at = putFlagField(this.w.buffer, at, GetOperationTag.uncounted, isUncounted);
-    this.close(putFlagField(this.w.buffer, at, GetOperationTag.acceptsCompressed, acceptsCompressed));
+    at = putFlagField(this.w.buffer, at, GetOperationTag.acceptsCompressed, acceptsCompressed);
+    // Unlike a single field, an element of a list is written even if it is empty.
+    for (const further of furtherKeys) {
+      const target = this.w.buffer;
+      at = putVarint(target, putVarint(target, at, GetOperationTag.furtherKeys), further.length);
+      at = putPieced(target, at, further);
+    }
+    this.close(at);
   }
 
   /** `condition` is a `CacheSetCondition`. `expiryMs` is ignored if `expiryKind` is `none`. */
@@ -346,6 +359,9 @@ export class PipelineRequestReader implements ExpirySlots {
   envelopeOnly = false;
   isUncounted = false;
   acceptsCompressed = false;
+  /** The number of a get's further keys, up to `FURTHER_KEYS_MAX`, and the start and end of each. */
+  furtherCount = 0;
+  readonly furtherBounds: number[] = [];
   /** Whether the value of a set or a compare-and-set is in the compressed form. */
   isCompressed = false;
   staysPlain = false;
@@ -461,6 +477,7 @@ export class PipelineRequestReader implements ExpirySlots {
         else if (tag === GetOperationTag.envelopeOnly) this.envelopeOnly = r.bool();
         else if (tag === GetOperationTag.uncounted) this.isUncounted = r.bool();
         else if (tag === GetOperationTag.acceptsCompressed) this.acceptsCompressed = r.bool();
+        else if (tag === GetOperationTag.furtherKeys) this.readFurtherKey(r);
         else return false;
         return true;
       case OperationKind.set:
@@ -502,6 +519,14 @@ export class PipelineRequestReader implements ExpirySlots {
     }
   }
 
+  private readFurtherKey(r: WireReader): void {
+    const count = r.byteCount();
+    r.position += count;
+    if (this.furtherCount === FURTHER_KEYS_MAX) return;
+    this.furtherBounds[2 * this.furtherCount] = r.position - count;
+    this.furtherBounds[2 * this.furtherCount++ + 1] = r.position;
+  }
+
   private readValue(r: WireReader): void {
     const count = r.byteCount();
     this.valueStart = r.position;
@@ -516,6 +541,7 @@ export class PipelineRequestReader implements ExpirySlots {
     this.ttlOnly = false;
     this.envelopeOnly = false;
     this.isUncounted = false;
+    this.furtherCount = 0;
     this.acceptsCompressed = this.isCompressed = this.staysPlain = false;
     this.condition = 0;
     this.keepTtl = false;

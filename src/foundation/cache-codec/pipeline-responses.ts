@@ -84,6 +84,7 @@ export class PipelineResponseWriter {
     number: number | bigint | null,
     ttlMs: number,
     isCompressed = false,
+    furtherKey = 0,
   ): void {
     const w = this.w;
     const valueBytes = value === null ? 0 : valueEnd - valueStart;
@@ -95,7 +96,8 @@ export class PipelineResponseWriter {
       integerFieldBytes(version) +
       (number === null ? 0 : sint64FieldBytes(number)) +
       integerFieldBytes(ttlMs) +
-      flagFieldBytes(isCompressed);
+      flagFieldBytes(isCompressed) +
+      (furtherKey === 0 ? 0 : varintBytes(OperationResultTag.furtherKey) + varintBytes(furtherKey));
     w.reserve(1 + varintBytes(bytes) + bytes);
     const target = w.buffer;
     let at = w.length;
@@ -110,6 +112,8 @@ export class PipelineResponseWriter {
     if (number !== null) at = putSint64Field(target, at, OperationResultTag.number, number);
     at = putIntegerField(target, at, OperationResultTag.ttlMs, ttlMs);
     at = putFlagField(target, at, OperationResultTag.isCompressed, isCompressed);
+    if (furtherKey !== 0)
+      at = putVarint(target, putVarint(target, at, OperationResultTag.furtherKey), furtherKey);
     if (at !== end) assert(false, `result ends at ${at}, not ${end}`);
     w.length = at;
     this.results++;
@@ -269,6 +273,8 @@ export class PipelineResponseReader {
   earlierParts = NO_PARTS;
   /** True if this only reports that the operation is waiting for a long request. */
   waiting = false;
+  /** For the result of one of a get's further keys, that key's number, counted from 1. Otherwise 0. */
+  furtherKey = 0;
 
   // The current hint.
   hintShard = 0;
@@ -320,7 +326,7 @@ export class PipelineResponseReader {
     this.valueEnd = 0;
     this.version = 0;
     this.number = 0;
-    this.ttlMs = this.part = 0;
+    this.ttlMs = this.part = this.furtherKey = 0;
     this.more = this.waiting = this.isCompressed = this.isOwned = false;
     this.bytes = this.message;
     this.earlierParts = NO_PARTS;
@@ -408,6 +414,9 @@ export class PipelineResponseReader {
         return;
       case OperationResultTag.isCompressed:
         this.isCompressed = r.bool();
+        return;
+      case OperationResultTag.furtherKey:
+        this.furtherKey = r.uint32();
         return;
       default:
         r.skipUnknown(tag, OperationResultTag.fieldMax);

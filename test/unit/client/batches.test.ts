@@ -75,6 +75,8 @@ describe('a multi-key call', () => {
         ...{
           routes: new RouteTable(),
           onProgress: ignore,
+          adopt: () => undefined,
+          groupOf: () => -1,
           onDrained: ignore,
           resolve: ignore,
           reject: ignore,

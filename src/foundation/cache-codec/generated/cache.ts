@@ -231,7 +231,7 @@ export const OperationTag = { id: 8, key: 18, get: 26, set: 34, delete: 42, comp
 export const OperationKind = { none: 0, get: 3, set: 4, delete: 5, compareAndSet: 6, compareAndDelete: 7, increment: 8, touch: 9, persist: 10, transaction: 13, scan: 14, clear: 15, call: 16 } as const;
 export type OperationKind = (typeof OperationKind)[keyof typeof OperationKind];
 
-export const GetOperationTag = { withMeta: 8, ttlOnly: 16, envelopeOnly: 24, uncounted: 32, acceptsCompressed: 40, fieldMax: 5 } as const;
+export const GetOperationTag = { withMeta: 8, ttlOnly: 16, envelopeOnly: 24, uncounted: 32, acceptsCompressed: 40, furtherKeys: 50, fieldMax: 6 } as const;
 
 export interface KeyInfo {
   /** The data type, as returned by the Redis TYPE command. */
@@ -582,7 +582,7 @@ export const ReplyMapTag = { entries: 10, fieldMax: 1 } as const;
 
 export const ReplyEntryTag = { key: 10, value: 18, fieldMax: 2 } as const;
 
-export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, value: 42, version: 48, number: 56, ttlMs: 64, transaction: 74, page: 82, reply: 90, part: 96, more: 104, waiting: 112, isCompressed: 120, fieldMax: 15 } as const;
+export const OperationResultTag = { id: 8, error: 18, found: 24, applied: 32, value: 42, version: 48, number: 56, ttlMs: 64, transaction: 74, page: 82, reply: 90, part: 96, more: 104, waiting: 112, isCompressed: 120, furtherKey: 128, fieldMax: 16 } as const;
 
 export const PipelineRequestTag = { header: 10, operations: 18, fieldMax: 2 } as const;
 

@@ -186,6 +186,12 @@ export class OperationGuard {
     return !isChecked || permissions.allowsOnKey(command, uses, key, 0, key.length, this.budget);
   }
 
+  /** Like `mayRead`, but false if the audit trail might record the read. */
+  mayReadUnaudited(bytes: Uint8Array, start: number, end: number): boolean {
+    if (!this.login.principal.isChecked) return this.ended === null;
+    return !this.access.audit.hasRules && this.mayRead(bytes.subarray(start, end));
+  }
+
   /** Checks an action that has no keys. */
   checkAction(request: Correlated, action: Action): Rejection | null {
     const { isChecked, permissions } = this.login.principal;

@@ -436,7 +436,13 @@ export class OutcomeEncoder {
   constructor(private readonly directory: ClusterDirectory | null) {}
 
   /** Adds the result of operation `id` to a response. `shard` may be `NO_SHARD`. */
-  writeOutcome(w: PipelineResponseWriter, id: number, outcome: OperationOutcome, shard: number): void {
+  writeOutcome(
+    w: PipelineResponseWriter,
+    id: number,
+    outcome: OperationOutcome,
+    shard: number,
+    furtherKey = 0,
+  ): void {
     const { found, applied, bytes, valueStart, valueEnd, version, number, ttlMs, failure } = outcome;
     if (failure === null) {
       return w.result(
@@ -450,6 +456,7 @@ export class OutcomeEncoder {
         number,
         ttlMs,
         outcome.plainLength > 0,
+        furtherKey,
       );
     }
     const leader = this.leaderOf(shard, outcome.suggestedLeader);

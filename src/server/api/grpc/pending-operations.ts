@@ -14,6 +14,8 @@ export class PendingOperation extends RunningOperation {
   bytes = 0;
   /** See pipeline-blocking.ts. */
   generation = 0;
+  /** The lengths of the further keys that a get's command reads, or null if there are none (further-keys.ts). */
+  furtherKeyBytes: readonly number[] | null = null;
 
   constructor(
     readonly token: number,
@@ -64,6 +66,7 @@ export class PendingOperations {
     this.commandBytes -= operation.bytes;
     operation.stage = 'unused';
     operation.bytes = 0;
+    operation.furtherKeyBytes = null;
     operation.context.span = null;
     operation.clear();
     this.unused.push(operation);

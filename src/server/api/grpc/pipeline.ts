@@ -19,10 +19,10 @@
 import {
   assert,
   BUFFERS,
+  ByteReader,
   copyBytes,
   EMPTY_BYTES,
   ERROR_REASONS,
-  type ByteReader,
   type ErrorReason,
   type MonoMs,
 } from '../../../foundation/base/index.js';
@@ -54,6 +54,7 @@ import type {
 import { StreamFlowControl, type StreamTurns, type TurnTaker } from '../stream-flow-control.js';
 import type { BlockingCallOwner } from './blocking-call.js';
 import { RESPONSE_BYTES_FLUSH, ValueOf, type CallDeps } from './call-deps.js';
+import { addFurtherKeys, writeFurtherResults } from './further-keys.js';
 import { OPERATION_NAMES } from './metrics.js';
 import type { OperationGuard } from './operation-guard.js';
 import { NO_SHARD, SEQUENCE_REUSED } from './operation-outcome.js';
@@ -458,6 +459,7 @@ export class Pipeline
     const { kind, header } = reader;
     const { token, shard } = operation;
     const span = this.onAccepted(operation);
+    if (reader.furtherCount > 0) addFurtherKeys(deps, this.guard, operation, reader);
     this.pending.countCommand(operation, scratch.length);
     operation.generation = this.blocking.onSubmitted();
     if (kind === OperationKind.get && header.acceptsLargeValues) operation.valueKind = ValueOf.largeRead;
@@ -541,6 +543,13 @@ export class Pipeline
 
   encode(token: number, bytes: Uint8Array, start: number, end: number): void {
     const operation = this.pending.at(token);
+    if (operation.furtherKeyBytes !== null) {
+      // See `reply`.
+      operation.stage = 'replying';
+      if (end - start > LEADING_VALUE_BYTES_MIN) this.flush();
+      const result = new ByteReader(bytes, start, end);
+      start = writeFurtherResults(this.deps, this.guard, operation, result, this.responses);
+    }
     this.runner.readResult(operation, bytes, start, end);
     this.complete(operation, end - start);
   }

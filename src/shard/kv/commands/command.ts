@@ -334,7 +334,7 @@ const DATA_CATEGORIES: readonly string[] = ['transaction', 'scripting', 'pubsub'
 
 /** The commands that don't reset their keys' idle times. Nor do internal reads, except those that serve a client's read. */
 const INSPECTIONS = ['exists', 'type', 'ttl', 'pttl', 'expiretime', 'pexpiretime', 'object', 'memory'];
-const INTERNAL_USES = ['get-with-meta', 'export-key'];
+const INTERNAL_USES = ['get-with-meta', 'get-many-with-meta', 'export-key'];
 
 /** Gives all definitions the same fields in the same order. V8 otherwise has to search for a field on every access. */
 function blankDefinition(): object {

@@ -1,5 +1,11 @@
 /** Commands on strings. LCS is in lcs.ts, and the commands on bits are in bitmaps.ts and bitfield.ts. */
-import { EMPTY_BYTES, encodeUtf8, equalBytes, type ShardMs } from '../../../foundation/base/index.js';
+import {
+  CLUSTER_VERSION_8,
+  EMPTY_BYTES,
+  encodeUtf8,
+  equalBytes,
+  type ShardMs,
+} from '../../../foundation/base/index.js';
 import {
   GROWN_VALUE_BYTES_MAX,
   hasWord,
@@ -8,7 +14,6 @@ import {
   INT64_TEXT_BYTES_MAX,
   int64At,
   integerAt,
-  isWord,
   KvError,
   lengthOf,
   printInteger,
@@ -29,7 +34,7 @@ import {
   wrongArityText,
   type Arguments,
 } from '../../protocol/index.js';
-import { COMPRESSED_STRING_TYPE, isStringType } from '../../store/index.js';
+import { isStringType } from '../../store/index.js';
 import type { Pausable, RemainingWork } from '../../compute/index.js';
 import {
   EXPIRY_MS_MAX,
@@ -40,7 +45,8 @@ import {
 } from './command-context.js';
 import { countedKeys, key, keysFrom, storesAll, type CommandDefinition, type Growth } from './command.js';
 import { addDecimals, parseDecimal, SUM_TEXT_BYTES_MAX, TEXT_BYTES_MAX, type Decimal } from './decimal.js';
-import { expireFound, int32At, persistFound, ttlMsOfFound } from './keys.js';
+import { expireFound, int32At, persistFound } from './keys.js';
+import { runGetManyWithMeta, runGetWithMeta } from './get-with-meta.js';
 import { runMget } from './mget.js';
 import { xxh3, xxh3InPieces } from './xxh3.js';
 import { forEachPiece, LONG_VALUE_BYTES } from '../long-values.js';
@@ -469,32 +475,6 @@ function runIncrbyfloat(c: CommandContext): void {
 // Versions, for the SDK. They are unique within a shard and never reused, so an equal version means that the key has not
 // changed. Version 0 means that the key is absent.
 
-function runGetWithMeta(c: CommandContext): RemainingWork {
-  const wantsStored = c.args.count > 2 && isWord(c.args, 2, 'stored');
-  const bytesMax = c.args.count > 2 && !wantsStored ? Math.max(0, integerAt(c.args, 2)) : undefined;
-  if (!c.findString(1)) return putNil(c.out);
-  if (wantsStored && c.state.found.type === COMPRESSED_STRING_TYPE) return putStoredWithMeta(c);
-  putArray(c.out, 3);
-  const { version } = c.state.found;
-  const rest = c.putFoundRange(0, bytesMax === undefined ? c.foundLength : Math.min(c.foundLength, bytesMax));
-  if (rest !== undefined) return putIntsAfter(c, rest, [version, ttlMsOfFound(c)]);
-  putInt(c.out, version);
-  putInt(c.out, ttlMsOfFound(c));
-}
-
-function putStoredWithMeta(c: CommandContext): RemainingWork {
-  putArray(c.out, 4);
-  const ints = [c.state.found.version, ttlMsOfFound(c), c.foundLength];
-  const rest = c.putFoundStored();
-  if (rest !== undefined) return putIntsAfter(c, rest, ints);
-  for (const int of ints) putInt(c.out, int);
-}
-
-function* putIntsAfter(c: CommandContext, rest: Pausable<void>, ints: readonly number[]): Pausable<void> {
-  yield* rest;
-  for (const int of ints) putInt(c.out, int);
-}
-
 function runCompareAndSet(c: CommandContext): void {
   c.checkValue(2);
   const expected = integerAt(c.args, 3);
@@ -842,6 +822,18 @@ export const STRING_COMMANDS: readonly CommandDefinition[] = [
     summary:
       'KEY [BYTES | STORED]: nil, or [the value or its first BYTES bytes, version, time to live in milliseconds or -1]. With STORED, a compressed value is returned as it is, and its plain length is a fourth element',
     run: runGetWithMeta,
+  },
+  {
+    ...READ,
+    id: 39,
+    name: 'get-many-with-meta',
+    clusterVersion: CLUSTER_VERSION_8,
+    isInternal: true,
+    arity: -2,
+    keys: [keysFrom(1, 'RO access')],
+    summary:
+      'KEY…: for each key, the result of get-with-meta with STORED. Any key but the last may get the integer 0 instead, and has to be read by itself',
+    run: runGetManyWithMeta,
   },
   {
     ...WRITE,
