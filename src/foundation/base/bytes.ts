@@ -152,7 +152,7 @@ export class ByteWriter {
     this.length += 4;
   }
 
-  /** A safe, non-negative integer (up to 2^53 - 1) in eight bytes. */
+  /** A safe integer in eight bytes. A negative one is written like `i64`, so `ByteReader.u64` can't read it. */
   u64(value: number): void {
     this.reserve(8);
     this.putU32(this.length, Math.floor(value / 4294967296) | 0);

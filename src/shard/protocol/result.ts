@@ -209,8 +209,8 @@ export function putNullArray(w: ByteWriter): void {
 /** `value` is a safe integer, or any 64-bit bigint. */
 export function putInt(w: ByteWriter, value: number | bigint): void {
   w.u8(Tag.int);
-  if (typeof value === 'number' && value >= 0) w.u64(value);
-  else w.i64(BigInt(value));
+  if (typeof value === 'number') w.u64(value);
+  else w.i64(value);
 }
 
 const doubleDigits = new Uint8Array(INT64_TEXT_BYTES_MAX);
