@@ -10,6 +10,7 @@ import { table } from '../../docs/table.js';
 import { hitRatioChart, hitRatioSummary, hitRatioTables } from '../hit-ratio/figures.js';
 import { commitOf, type Conditions } from '../processes/machine.js';
 import { scaleOutChart, scaleOutTable, type Mode, type SavedScaleOut } from '../scale-out/figures.js';
+import { wideSummary, wideTables } from '../wide/figures.js';
 import {
   fillTable,
   floorTables,
@@ -204,9 +205,10 @@ function tablesOf(root: string, suite: string, format: (figures: Figures) => str
 
 /** Only the README repeats figures. It leaves out the conditions of each run, and links to the page that has them. */
 function readmePage(root: string): string {
-  const { ycsb, 'hit-ratio': hits, zones } = load<SavedFigures>(root, FIGURES_FILE);
+  const { ycsb, wide, 'hit-ratio': hits, zones } = load<SavedFigures>(root, FIGURES_FILE);
   const headlines = [
     ['Speed', 'mixed-reads-and-writes', ycsb && ycsbSummary(ycsb.figures)],
+    ['Every feature', 'every-feature', wide && wideSummary(wide.figures)],
     ['Hit ratio', 'hit-ratio', hits && hitRatioSummary(hits.figures)],
     ['Local reads', 'zones', zones && zonesSummary(zones.figures)],
     ['Failovers', 'failover-experiment', experimentSummary(load(root, EXPERIMENT_FILE))],
@@ -224,6 +226,7 @@ function benchmarksPage(root: string): string {
     'npm run bench -- targets --docs': tablesOf(root, 'targets', floorTables),
     'npm run bench -- programs --docs': tablesOf(root, 'programs', programTables),
     'npm run bench -- ycsb --docs': tablesOf(root, 'ycsb', ycsbTables),
+    'npm run bench -- wide --docs': tablesOf(root, 'wide', wideTables),
     'npm run bench -- hit-ratio --docs': tablesOf(root, 'hit-ratio', hitRatioTables),
     'npm run bench -- fill --docs': tablesOf(root, 'fill', fillTable),
     'npm run bench -- --docs': docsTable(load<SavedResults>(root, RESULTS_FILE)),

@@ -2,10 +2,12 @@
 import path from 'node:path';
 import { parseArgs } from 'node:util';
 
-import { inDirectory, numberOption, print, type BenchContext } from '../bench-context.js';
+import { inDirectory, numberOption, print, UsageError, type BenchContext } from '../bench-context.js';
 import { hasTool, REDIS_PROGRAM } from '../processes/children.js';
 import { describeConditions, readConditions } from '../processes/machine.js';
+import { saveFigures } from '../results/docs-table.js';
 import { startServers } from '../wide/clients.js';
+import { wideFigures } from '../wide/figures.js';
 import { measureGroup, type RowResult } from '../wide/measure.js';
 import { selectGroups } from '../wide/rows.js';
 import { rowTable, summaryTable } from '../wide/table.js';
@@ -20,6 +22,7 @@ const OPTIONS = {
   seconds: { type: 'string', default: '0.3' },
   'warm-seconds': { type: 'string', default: '1.5' },
   program: { type: 'string' },
+  docs: { type: 'boolean', default: false },
 } as const;
 
 export const HELP = `npm run bench -- wide [options]
@@ -37,6 +40,7 @@ write. The worst rows are printed first. All rows take about a quarter of an hou
   --seconds N        how long each row is measured in a round (default ${OPTIONS.seconds.default})
   --warm-seconds N   how long each of Quorate's rows runs before its first round (default ${OPTIONS['warm-seconds'].default})
   --program FILE     the quorate.js to measure, with its SDK, instead of this checkout's build
+  --docs             save the results and update docs/reference/benchmarks.md; allows no other option
 
 Requires Debian's redis-tools.
 
@@ -44,6 +48,7 @@ Exit codes: 0 success; 1 a row failed; 2 usage error.`;
 
 export async function run(defaults: BenchContext, args: string[]): Promise<number> {
   const { values } = parseArgs({ args, options: OPTIONS });
+  if (values.docs && args.length > 1) throw new UsageError('--docs cannot be combined with other options');
   const count = (name: string, text: string, max: number): number =>
     Math.floor(numberOption(name, text, 1, max));
   const nodes = count('nodes', values.nodes, 9);
@@ -60,7 +65,9 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
   }
   if (!hasTool(REDIS_PROGRAM)) throw new Error(`${REDIS_PROGRAM} is not on PATH; install redis-tools`);
   const context = { ...defaults, program: path.resolve(values.program ?? defaults.program) };
-  print(describeConditions(readConditions(context.scratch, context.root)));
+  const conditions = readConditions(context.scratch, context.root);
+  print(describeConditions(conditions));
+  const figures = {};
   let hasFailed = false;
   for (const shards of shardCounts) {
     const results: RowResult[] = [];
@@ -76,6 +83,8 @@ export async function run(defaults: BenchContext, args: string[]): Promise<numbe
     if (context.children.isClosed) return 1;
     print(`${rowTable(results)}\n\n${summaryTable(results)}`);
     hasFailed ||= results.some(({ outcome }) => 'failure' in outcome);
+    Object.assign(figures, wideFigures(shards, results));
   }
+  if (values.docs && !hasFailed) saveFigures(context.root, 'wide', conditions, figures);
   return hasFailed ? 1 : 0;
 }

@@ -16,12 +16,18 @@ export interface Rate {
 }
 
 export type Outcome =
-  | { readonly quorate: Rate; readonly redis: Rate; readonly share: number }
+  | {
+      readonly quorate: Rate;
+      readonly redis: Rate;
+      readonly share: number;
+      readonly shares: readonly number[];
+    }
   | { readonly failure: string };
 
 export interface RowResult {
   readonly name: string;
   readonly via: Interface;
+  readonly callers: number;
   readonly outcome: Outcome;
 }
 
@@ -64,14 +70,24 @@ export async function measureGroup(servers: Servers, group: RowGroup, timing: Ti
   }
   for (let round = 0; round < timing.rounds; round++)
     for (const each of rotate(all, round)) await each.run(callers, timing.seconds);
-  return rows.map(({ name, via }, i) => ({ name, via, outcome: outcomeOf(ours[i] as Contender, redis) }));
+  return rows.map(({ name, via }, i) => ({
+    name,
+    via,
+    callers,
+    outcome: outcomeOf(ours[i] as Contender, redis),
+  }));
 }
 
 function outcomeOf(quorate: Contender, redis: Contender): Outcome {
   if (redis.failure !== null) return { failure: `Redis: ${redis.failure}` };
   if (quorate.failure !== null) return { failure: quorate.failure };
   const shares = quorate.samples.map(({ perSecond }, i) => perSecond / (redis.samples[i] as Rate).perSecond);
-  return { quorate: medianOf(quorate.samples), redis: medianOf(redis.samples), share: median(shares) };
+  return {
+    quorate: medianOf(quorate.samples),
+    redis: medianOf(redis.samples),
+    share: median(shares),
+    shares,
+  };
 }
 
 function medianOf(samples: readonly Rate[]): Rate {

@@ -2,18 +2,18 @@
 import { align, decimals, whole } from '../results/report.js';
 import type { RowResult } from './measure.js';
 
-const SLOW_SHARE = 0.5;
+export const SLOW_SHARE = 0.5;
 
 /** A row that failed counts as 0. */
-const shareOf = ({ outcome }: RowResult): number => ('share' in outcome ? outcome.share : 0);
+export const shareOf = ({ outcome }: RowResult): number => ('share' in outcome ? outcome.share : 0);
 
 /** The worst rows come first. */
 export function rowTable(results: readonly RowResult[]): string {
   const lines = results
     .toSorted((a, b) => shareOf(a) - shareOf(b))
-    .map(({ name, outcome }) => {
+    .map(({ name, callers, outcome }) => {
       if ('failure' in outcome) return [name, `FAILED: ${outcome.failure}`];
-      const { share, quorate, redis } = outcome;
+      const { share, shares, quorate, redis } = outcome;
       const figures = (['perSecond', 'serverUs', 'clientUs'] as const).flatMap((field) => [
         quorate[field],
         redis[field],
@@ -21,12 +21,16 @@ export function rowTable(results: readonly RowResult[]): string {
       return [
         name,
         share.toFixed(2),
+        `${Math.min(...shares).toFixed(2)} to ${Math.max(...shares).toFixed(2)}`,
+        String(callers),
         ...figures.map((figure) => (figure < 10 ? decimals(figure) : whole(figure))),
       ];
     });
   const head = [
     'row',
     'rate / Redis',
+    'its range',
+    'callers',
     'per second',
     'Redis',
     'server CPU µs',
@@ -42,8 +46,15 @@ export function summaryTable(results: readonly RowResult[]): string {
   const groups = [...Map.groupBy(results, ({ via }): string => via), ['all', results] as const];
   const lines = groups.map(([via, rows]) => {
     const shares = rows.map(shareOf);
-    const mean = Math.exp(shares.reduce((sum, share) => sum + Math.log(share), 0) / shares.length);
-    return [via, mean.toFixed(2), `${shares.filter((share) => share < SLOW_SHARE).length} of ${rows.length}`];
+    return [
+      via,
+      geometricMean(shares).toFixed(2),
+      `${shares.filter((share) => share < SLOW_SHARE).length} of ${rows.length}`,
+    ];
   });
   return align([['interface', 'geometric mean', `rows under ${SLOW_SHARE}`], ...lines]);
+}
+
+export function geometricMean(shares: readonly number[]): number {
+  return Math.exp(shares.reduce((sum, share) => sum + Math.log(share), 0) / shares.length);
 }

@@ -37,11 +37,54 @@ describe('a multi-key call', () => {
   it("is sent in several messages, in order, so that the node needn't wait for all of it", async () => {
     const { world, client } = await oneShard();
     const keys = entries(300).map(([key]) => key);
-    const many = outcomeOf(client.getMany(keys));
+    const many = outcomeOf(client.deleteMany(keys));
     await world.run(100);
     const node = world.cluster.node(1);
     const sizes = [...Map.groupBy(node.seen, ({ message }) => message).values()].map(({ length }) => length);
     expect([many.state, sizes, node.keysSeen()]).toEqual(['ok', [128, 128, 44], keys]);
+  });
+
+  it('reads 128 keys with one get, and then each key that the node has left unread with its own', async () => {
+    const { world, client } = await oneShard();
+    const written = entries(300);
+    void client.setMany(written);
+    await world.run(100);
+    const node = world.cluster.node(1);
+    node.seen.length = 0;
+    node.holds = true;
+    const many = outcomeOf(client.getMany(written.map(([key]) => key)));
+    await world.run(20);
+    expect([node.keysSeen(), client.pendingCount]).toEqual([['key:0', 'key:128', 'key:256'], 300]);
+    node.release();
+    await world.run(20);
+    expect([many.value, node.seen.length, client.pendingCount]).toEqual([
+      written.map(([, value]) => value),
+      300,
+      0,
+    ]);
+  });
+
+  it('drops the gets of unread keys when it is aborted', async () => {
+    const { world, client } = await oneShard();
+    world.cluster.node(1).ignores = ({ key }) => key !== 'a';
+    const controller = new AbortController();
+    const many = outcomeOf(client.getMany(['a', 'b', 'c'], { signal: controller.signal }));
+    await world.run(20);
+    expect(client.pendingCount).toBe(2);
+    controller.abort('stop');
+    await world.run(1);
+    expect([many.error, client.pendingCount]).toEqual(['stop', 0]);
+  });
+
+  it('fails all keys of a get that has no response', async () => {
+    const { world, client } = await oneShard();
+    world.cluster.node(1).ignores = () => true;
+    const many = outcomeOf(client.getMany(['a', 'b', 'c'], { deadline: 100 }));
+    await world.run(200);
+    expect((many.error as BatchError).results).toMatchObject(
+      Array(3).fill({ error: { code: 'DEADLINE_EXCEEDED' } }),
+    );
+    expect(client.pendingCount).toBe(0);
   });
 
   it('takes effect before later calls on its keys', async () => {

@@ -31,6 +31,7 @@ const INTERNAL_SCRIPTS = [
   'rpush {k}l v, xgroup create {k}s g $ mkstream, readiness {k}l list - {k}l zset - {k}s stream $ {k}s stream 0 {k}s group g',
   'set k v, scan-page 0 10 * -1 0 9000 4294967296 8192, flush-slots 0 16383 0',
   'set k v, rpush l a, scan 0, scan 0 TYPE list COUNT 100, scan 0 MATCH k*',
+  'set {k}a v, get-many-with-meta {k}absent {k}a {k}a',
   'set k v, count-keys 0 \0',
   'set k v, pop-ranges k',
   'set k v, scan-page 0 10 * -1 0 9000 4294967296 1 a z 5 1',
