@@ -58,7 +58,7 @@ describe('a multi-key call', () => {
     node.release();
     await world.run(20);
     expect([many.value, node.seen.length, client.pendingCount]).toEqual([
-      written.map(([, value]) => value),
+      written.map(([, value]) => Number(value)),
       300,
       0,
     ]);

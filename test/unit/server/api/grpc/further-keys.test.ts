@@ -69,6 +69,6 @@ it('stops at a key that the user may not read', () => {
 
 it('returns no more than the quota allows', () => {
   const harness = filled();
-  restrict(harness, { commandsPerSecondMax: 3 });
+  restrict(harness, { requestsPerSecondMax: 3 });
   expect(read(harness, '{t}a', Array<string>(20).fill('{t}b'))).toEqual(['1:B', '2:B', '0:A']);
 });
