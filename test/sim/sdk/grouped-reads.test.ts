@@ -1,7 +1,7 @@
 /** `getMany` reads a shard's keys with one operation (docs/design/clients.md#batches-of-reads), and nothing else shows that. */
 import { expect, test } from 'vitest';
 
-import { BatchError, type CacheClient } from '../../../src/client/index.js';
+import type { BatchError, CacheClient } from '../../../src/client/index.js';
 import { META_GROUP } from '../../../src/foundation/base/index.js';
 import { splitting } from '../slot-migrations/requests.js';
 import { CacheWorld, playing } from '../worlds/cache-world.js';

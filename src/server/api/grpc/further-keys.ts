@@ -3,7 +3,7 @@
  * left unread. So whatever needs more than a plain read, such as a denial or an audit event, is left to the client's next
  * operation on that key.
  */
-import { ByteReader, CLUSTER_VERSION_8, isSdkKey } from '../../../foundation/base/index.js';
+import { CLUSTER_VERSION_8, isSdkKey, type ByteReader } from '../../../foundation/base/index.js';
 import {
   OperationKind,
   type PipelineRequestReader,
