@@ -202,7 +202,7 @@ export class ShardQueues<Stream> {
   private readonly onceHeld = new Set<number>();
   /** The held operations, by the operation that they wait for. Some may have ended since. */
   private readonly waiters = new Map<number, Set<number>>();
-  /** The pending gets that have or had further keys, and those that were separated from them. */
+  /** The pending gets that have or had further keys, those that were separated from them, and the reads that were repeated for either. */
   private readonly grouped = new Set<number>();
 
   constructor(usesSessions: boolean) {
@@ -674,6 +674,7 @@ export class ShardQueues<Stream> {
     const { table } = this;
     const queue = this.queueOf(pendingIndex);
     if ((isError && table.operation(pendingIndex).further) || this.hasOvertakenGrouped(pendingIndex)) {
+      this.grouped.add(pendingIndex);
       this.moveBack(pendingIndex, queue, queue, queue.fresh);
       return true;
     }
