@@ -157,38 +157,32 @@ async function acquire(
   return lockOf(lease);
 }
 
-/** The public handle of a lease that has been taken. */
+/** Handles share their getters, because V8 keeps an object with a getter of its own until its next full collection. */
+const LEASE = Symbol('lease');
+const GETTERS = (['signal', 'isHeld'] as const).map((name) => ({
+  name,
+  enumerable: true,
+  configurable: true,
+  get(this: { readonly [LEASE]: Lease }): unknown {
+    return this[LEASE][name];
+  },
+}));
+
+/** The public handle of a lease that has been taken. It can be spread, and its methods need no receiver. */
 export function lockOf(lease: Lease): Lock {
-  return new HeldLock(lease);
-}
-
-/** An object literal's getters would keep each lease in memory until V8's next full collection. */
-class HeldLock implements Lock {
-  readonly token: number;
-  readonly #lease: Lease;
-
-  constructor(lease: Lease) {
-    this.token = lease.token;
-    this.#lease = lease;
-  }
-
-  get signal(): PlatformSignal {
-    return this.#lease.signal;
-  }
-
-  get isHeld(): boolean {
-    return this.#lease.isHeld;
-  }
-
-  /** Bound, so that it can be passed on as a callback. */
-  readonly release = async (options?: CallOptions): Promise<boolean> => {
-    checkOptions(options, CALL_OPTIONS);
-    return this.#lease.end(callOptionsOf(options));
+  const handle: Omit<Lock, 'signal' | 'isHeld'> = {
+    token: lease.token,
+    async release(releaseOptions) {
+      checkOptions(releaseOptions, CALL_OPTIONS);
+      return lease.end(callOptionsOf(releaseOptions));
+    },
+    async [Symbol.asyncDispose]() {
+      await lease.end({}).catch(() => false);
+    },
   };
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.#lease.end({}).catch(() => false);
-  }
+  Object.defineProperty(handle, LEASE, { value: lease });
+  for (const getter of GETTERS) Object.defineProperty(handle, getter.name, getter);
+  return handle as Lock;
 }
 
 /** The owner relies on only this fraction of the TTL, because clocks drift and timers fire late. */

@@ -507,3 +507,15 @@ describe('a transaction', () => {
     }),
   );
 });
+
+test(
+  'a lock keeps its signal and its methods when it is spread or proxied',
+  playing(async (cache) => {
+    const held = await cache.lock('job');
+    const copy = { ...held };
+    const proxy = new Proxy(held, {});
+    expect([copy.isHeld, copy.signal.aborted, proxy.isHeld]).toEqual([true, false, true]);
+    await copy[Symbol.asyncDispose].call(undefined);
+    expect([copy.signal.aborted, proxy.isHeld, await cache.has('job')]).toEqual([true, false, false]);
+  }),
+);

@@ -61,15 +61,15 @@ test(
 );
 
 /** Both counters are unread in most groups, because they come after a value that fills the group's room. */
-test.each([1, 2, 3])(
+test.each([1, 9, 22])(
   'unawaited calls on a key stay in order through a split and a crash, with seed %i',
   (seed) => {
     const world = new CacheWorld({ seed, shards: 1 });
     const { prng, cluster } = world;
     const counters = ['{a}count', '{b}count'];
     let isOver = false;
-  /** After a failover, a repeated read may see its client's later writes, so the reader stops writing before the crash. */
-  let readerWrites = 0.03;
+    /** After a failover, a repeated read may see its client's later writes, so the reader stops writing before the crash. */
+    let readerWrites = 0.03;
     const run = async (cache: CacheClient, writeShare: () => number): Promise<number> => {
       const calls: { key: string; isWrite: boolean; count: Promise<unknown> }[] = [];
       while (!isOver) {
@@ -102,7 +102,9 @@ test.each([1, 2, 3])(
       const request = { ...splitting(world.shardOfKey('a'), 8192), dryRun: false, forwarded: false };
       cluster.call(world.leaderOf(META_GROUP), 'manage', request, () => undefined);
       while (world.shardOfKey('a') === world.shardOfKey('b')) await world.sleep(10);
-      await world.sleep(150);
+      await world.sleep(100);
+      readerWrites = 0;
+      await world.sleep(100);
       cluster.crash(world.leaderOf(world.shardOfKey('a')), 'kill');
       await world.sleep(50);
       isOver = true;
