@@ -78,11 +78,11 @@ export class CacheStream {
     });
   }
 
-  get isOpen(): boolean {
-    return !this.isClosed;
+  mayServe({ pool }: StreamListener): boolean {
+    return !this.isClosed && pool === this.stream.pool;
   }
 
-  /** Sends another request's first message. The stream must be open and idle, and the login and pool the same. */
+  /** Sends another request's first message. The stream must be idle, have the same login, and `mayServe` the listener. */
   reuse({ session, span = null }: StreamCaller, message: Uint8Array, listener: StreamListener): void {
     this.listener = listener;
     this.stream.span = span;

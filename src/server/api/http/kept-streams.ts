@@ -29,7 +29,7 @@ function keptFor({ request }: Request): KeptStream {
 export function takeStream(request: Request, message: Uint8Array, listener: StreamListener): CacheStream {
   const kept = keptFor(request);
   const { stream } = kept;
-  if (stream?.isOpen !== true || kept.login !== request.session.login)
+  if (stream?.mayServe(listener) !== true || kept.login !== request.session.login)
     return new CacheStream(request, 'pipeline', message, listener);
   kept.stream = null;
   stream.reuse(request, message, listener);

@@ -26,7 +26,6 @@ import type {
   Timers,
   WriteListener,
 } from '../../../foundation/ports/index.js';
-import { CacheStream } from '../cache-stream.js';
 import type { ApiSession } from './deps.js';
 import { keepStream, takeStream } from './kept-streams.js';
 import type { RouteCall } from './route.js';
@@ -96,18 +95,22 @@ export async function* runCall(caller: Caller, operation: Uint8Array): AsyncGene
   writer.ofShard(CALL_ID, EMPTY_BYTES, OperationKind.call, operation);
   const arrived: ((CallPart & { readonly more: boolean }) | QuorateError)[] = [];
   let wake = (): void => undefined;
-  const stream = new CacheStream(caller, 'pipeline', writer.finish(), {
+  let isKept = false;
+  const stream = takeStream(caller, writer.finish(), {
     onMessage(bytes, onWritten) {
       for (const reader = new PipelineResponseReader().reset(bytes); reader.nextResult();) {
         const { errorReason, applied, part, more, valueStart, valueEnd } = reader;
         if (applied) caller.request.caller.output?.keep(0);
+        // A pop's stream stays with its request until the response has been written.
+        isKept = errorReason === 0 && part === 0 && !more && onWritten === undefined;
         if (errorReason !== 0)
           arrived.push(new QuorateError(reasonFromNumber(errorReason), reader.error.message));
         else if (part > 0 || !more)
           arrived.push({ value: bytes.subarray(valueStart, valueEnd), isWhole: part === 0, more, onWritten });
       }
       wake();
-      return arrived.length === 0;
+      if (isKept) keepStream(caller, stream);
+      return isKept || arrived.length === 0;
     },
     onEnd(failure) {
       arrived.push(
@@ -116,7 +119,9 @@ export async function* runCall(caller: Caller, operation: Uint8Array): AsyncGene
       wake();
     },
   });
+  const close = (): void => void (isKept || stream.close());
   caller.request.onAbandoned(() => {
+    if (isKept) return;
     writer.begin({ cancelId: CALL_ID });
     stream.send(writer.finish());
   });
@@ -126,12 +131,12 @@ export async function* runCall(caller: Caller, operation: Uint8Array): AsyncGene
       const next = arrived.shift() as (typeof arrived)[number];
       if (next instanceof QuorateError) throw next;
       if (next.more && arrived.length === 0) stream.resume();
-      else if (!next.more) stream.close();
+      else if (!next.more) close();
       yield next;
       if (!next.more) return;
     }
   } finally {
-    stream.close();
+    close();
     for (const unread of arrived) if (!(unread instanceof QuorateError)) unread.onWritten?.(false);
   }
 }

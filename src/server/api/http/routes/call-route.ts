@@ -14,7 +14,7 @@ import { DATABASE_COUNT } from '../../../../shard/protocol/index.js';
 import type { HttpResponse, HttpStream, WriteListener } from '../../../../foundation/ports/index.js';
 import { runCall, type CallPart } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
-import { jsonWithValue, SLICE_LENGTH, SlicedBody } from '../responses.js';
+import { jsonOfValue, jsonWithValue, SLICE_LENGTH, SlicedBody } from '../responses.js';
 import {
   base64,
   defineRoute,
@@ -172,7 +172,8 @@ class ReplyJson {
       if (this.needsComma && event.type !== 'end') slice += ',';
       this.needsComma = event.type !== 'begin';
       this.depth += event.type === 'begin' ? 1 : event.type === 'end' ? -1 : 0;
-      for (const piece of event.type === 'string' ? jsonWithValue(STRING, event.bytes) : [jsonOf(event)]) {
+      const isLong = event.type === 'string' && event.bytes.length > SLICE_LENGTH;
+      for (const piece of isLong ? jsonWithValue(STRING, event.bytes) : [jsonOf(event)]) {
         slice += piece;
         if (slice.length < SLICE_LENGTH) continue;
         yield slice;
@@ -189,6 +190,7 @@ function jsonOf(event: ReplyEvent): string {
   const { type } = event;
   if (type === 'begin') return `{"type":"${event.of}","items":[`;
   if (type === 'end') return ']}';
+  if (type === 'string') return `{"type":"string",${jsonOfValue(event.bytes)}}`;
   if ('number' in event)
     return JSON.stringify({ type, value: String(event.number).replace('Infinity', 'inf').toLowerCase() });
   return JSON.stringify({ type, value: 'text' in event ? event.text : undefined });
