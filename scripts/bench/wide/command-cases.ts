@@ -21,16 +21,16 @@ return redis.call('SET', KEYS[1], cjson.encode(records))`;
 const SENDERS = {
   redis:
     ({ redis }) =>
-    (command) =>
-      redis.call(...command),
+    ([name, ...args]) =>
+      redis.call(name, args),
   resp:
     ({ resp }) =>
-    (command) =>
-      resp.call(...command),
+    ([name, ...args]) =>
+      resp.call(name, args),
   proxy:
     ({ proxy }) =>
-    (command) =>
-      proxy.call(...command),
+    ([name, ...args]) =>
+      proxy.call(name, args),
   sdk:
     ({ sdk }) =>
     (command) =>
