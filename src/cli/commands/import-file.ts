@@ -14,7 +14,10 @@ export function fileOf(run: CommandRun, file: string): ImportFile {
       .slice(0, 120);
     return {
       name,
-      read: () => createReadStream(file, { highWaterMark: 256 * 1024 }),
+      // A stream opens its file at once, and its error would end the process if nothing read it yet.
+      async *read() {
+        yield* createReadStream(file, { highWaterMark: 256 * 1024 });
+      },
       isRereadable: !isStream(file),
     };
   }

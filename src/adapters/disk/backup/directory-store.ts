@@ -39,9 +39,10 @@ export class DirectoryStore {
     return sizes;
   }
 
-  read(name: string, bytes: number, offset?: number): AsyncIterable<Uint8Array> {
+  /** It opens the file only when it is read, so that an error has a listener. */
+  async *read(name: string, bytes: number, offset?: number): AsyncIterable<Uint8Array> {
     const range = offset === undefined ? {} : { start: offset, end: offset + bytes - 1 };
-    return createReadStream(this.pathOf(name), { highWaterMark: READ_BYTES, ...range });
+    yield* createReadStream(this.pathOf(name), { highWaterMark: READ_BYTES, ...range });
   }
 
   async write(name: string, chunks: AsyncIterable<Uint8Array>): Promise<void> {
