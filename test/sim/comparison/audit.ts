@@ -8,6 +8,10 @@ import { COUNTER } from './workload.js';
 
 function read({ world, database }: Side, keys: readonly string[]): Map<string, string> {
   const commands = [['SELECT', String(database)], ...keys.map((key) => ['GET', key])];
+  // A node that has restarted may be getting its leadership back.
+  world.until('led', 1000, () =>
+    world.cluster.leaders(0).length > 0 ? null : 'the meta group has no leader',
+  );
   const replies = sendForReplies(world, world.leaderOf(0), commands)().slice(1);
   return new Map(replies.map((reply, i) => [keys[i] as string, show(reply).replace('(nil)', '')]));
 }

@@ -218,7 +218,8 @@ export class SimPeers implements PeerNetwork, SimListener {
   }
 
   send(to: NodeId, channel: PeerChannel, frame: Uint8Array): boolean {
-    assert(this.guard !== null, 'send before start');
+    // As in the real network. A node that is loading its data already tries to forward gRPC calls.
+    if (this.guard === null) return false;
     assert(to !== this.guard.self.nodeId, 'a node sent to itself');
     const end = this.end(to, channel);
     const connection = end.connection;
