@@ -164,6 +164,8 @@ function snapshotArrives(seed: number): void {
 function otherShardReplies(seed: number): void {
   const { world, follower, writer, reader } = new Stage(seed, 'quorum', { shards: 2 });
   writer.ask('SET b 0');
+  // Otherwise the connection would use one shard at a time.
+  reader.ask('CLIENT NO-ORDER ON');
   // Only the leader knows idle times. The follower gets its read indexes without rounds, but the leader doesn't.
   const rounds = world.leader.rafts.map((raft) => holdBack(raft, 'read_round_response'));
   const before = forwardsOf(follower);
