@@ -11,8 +11,8 @@ export const ORDER_MUTANTS: readonly Mutant[] = [
     rule: "a connection's commands take effect in order, also in different shards",
     arena: PIPELINES,
     file: 'src/server/gateway/routing/dispatcher.ts',
-    find: 'client.keepsOrder === true && !request.isQuery',
-    replace: 'client.keepsOrder === true && request.isQuery',
+    find: 'client.keepsOrder) === true && !request.isQuery',
+    replace: 'client.keepsOrder) === true && request.isQuery',
   },
   {
     name: 'held-passes-other-shard',
