@@ -15,7 +15,7 @@ export class ShortBytesError extends Error {
 export const EMPTY_BYTES = new Uint8Array(0);
 
 /** Up to this length, a loop copies about as fast as `set(subarray)`, which has to allocate a view. */
-const LOOP_COPY_MAX = 64;
+const LOOP_COPY_MAX = 128;
 
 /** Copies `source[start, end)` to `target` at `at`. The two ranges must not overlap. */
 export function copyInto(

@@ -8,7 +8,7 @@
  */
 import { assert } from '../assert.js';
 import type { BufferPool } from '../buffer-pool.js';
-import { ByteWriter, copyInto, EMPTY_BYTES, Slab } from '../bytes.js';
+import { ByteWriter, EMPTY_BYTES, Slab } from '../bytes.js';
 import { keepShape } from '../shapes.js';
 
 /** The supported wire types. Groups aren't supported. */
@@ -20,6 +20,8 @@ const CAPACITY_BYTES = 4096;
  * and the writer doesn't hold on to a large buffer.
  */
 const COPIED_BYTES_MAX = 64 * 1024;
+/** Up to this length a loop is faster than a call into the engine. */
+const LOOP_COPY_MAX = 32;
 const VARINT_BYTES_MAX = 10;
 
 /** The encoded size of a varint. `value` must be a non-negative safe integer. */
@@ -127,8 +129,12 @@ export function putBytesField(
   const count = end - start;
   if (count === 0) return position;
   target[position] = tag;
-  const at = putVarint(target, position + 1, count);
-  copyInto(target, at, source, start, end);
+  let at = putVarint(target, position + 1, count);
+  if (count <= LOOP_COPY_MAX) {
+    for (let i = start; i < end; i++) target[at++] = source[i] as number;
+    return at;
+  }
+  target.set(count === source.length ? source : source.subarray(start, end), at);
   return at + count;
 }
 
