@@ -200,12 +200,6 @@ export const SLICE_LENGTH = 3 * 64 * 1024;
 const COPIED_BYTES_PER_TURN = 4 * 1024 * 1024;
 const UTF8 = new TextEncoder();
 
-/** The JSON of a field `value`, or `valueBase64` if the bytes aren't UTF-8. Use `jsonWithValue` above `SLICE_LENGTH`. */
-export function jsonOfValue(value: Uint8Array): string {
-  const text = decodeExactUtf8(value);
-  return text === null ? `"valueBase64":"${value.toBase64()}"` : `"value":${JSON.stringify(text)}`;
-}
-
 /** Yields the JSON of an object with these fields plus `value`, or `valueBase64` if the bytes aren't UTF-8, in slices. */
 export function* jsonWithValue(fields: object, value: Uint8Array): Generator<string, void> {
   const text = decodeExactUtf8(value);

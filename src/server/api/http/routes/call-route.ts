@@ -12,9 +12,10 @@ import {
 import { COMMANDS } from '../../../../shard/kv/index.js';
 import { DATABASE_COUNT } from '../../../../shard/protocol/index.js';
 import type { HttpResponse, HttpStream, WriteListener } from '../../../../foundation/ports/index.js';
+import { bytesField } from '../bytes-text.js';
 import { runCall, type CallPart } from '../node-calls.js';
 import { invalidArgument } from '../request-values.js';
-import { jsonOfValue, jsonWithValue, SLICE_LENGTH, SlicedBody } from '../responses.js';
+import { jsonWithValue, SLICE_LENGTH, SlicedBody } from '../responses.js';
 import {
   base64,
   defineRoute,
@@ -190,7 +191,7 @@ function jsonOf(event: ReplyEvent): string {
   const { type } = event;
   if (type === 'begin') return `{"type":"${event.of}","items":[`;
   if (type === 'end') return ']}';
-  if (type === 'string') return `{"type":"string",${jsonOfValue(event.bytes)}}`;
+  if (type === 'string') return JSON.stringify({ type, ...bytesField('value', event.bytes) });
   if ('number' in event)
     return JSON.stringify({ type, value: String(event.number).replace('Infinity', 'inf').toLowerCase() });
   return JSON.stringify({ type, value: 'text' in event ? event.text : undefined });
