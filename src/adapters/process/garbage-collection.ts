@@ -49,10 +49,10 @@ export function triggerMarking(): void {
   Buffer.allocUnsafeSlow(PRESSURE_BYTES);
 }
 
-type Collect = (options?: { type: 'minor' }) => void;
+type Collect = (options: { type: 'major'; execution: 'sync'; flavor: 'last-resort' }) => void;
 let collect: Collect | undefined;
 
-/** Collects all garbage, and releases its memory. This blocks the event loop, typically for 20 to 50 ms. */
+/** Collects all garbage, and releases its memory. This blocks the event loop, typically for 40 to 100 ms. */
 export function collectGarbageNow(): void {
   if (collect === undefined) {
     v8.setFlagsFromString('--expose-gc');
@@ -60,9 +60,8 @@ export function collectGarbageNow(): void {
   }
   BUFFERS.clear();
   RESULT_BUFFERS.clear();
-  collect();
-  // Another thread frees the dead buffers. The next collection waits for it.
-  collect({ type: 'minor' });
+  // An ordinary collection leaves the dead buffers to another thread, and keeps the heap's empty pages for eight seconds.
+  collect({ type: 'major', execution: 'sync', flavor: 'last-resort' });
   trimNativeHeap();
 }
 
