@@ -107,7 +107,7 @@ export class LimitRun {
       clients.close();
       other.close();
     }
-    if (this.groups.some(({ killCount }) => killCount > 0)) failures.push('the kernel killed a process');
+    if (this.wasKilled) failures.push('the kernel killed a process');
     else if (this.hasNodeEnded) failures.push('a node has exited');
     if (peakBytes > limitMib * MIB - FREE_BYTES_MIN) failures.push('the memory reached its limit');
     const summary = `peak ${Math.round(peakBytes / MIB)} of ${limitMib} MiB, slowest reply ${Math.round(slowestMs)} ms`;
@@ -115,7 +115,11 @@ export class LimitRun {
   }
 
   get hasNodeEnded(): boolean {
-    return this.nodes.some(({ running }) => running?.isEnded === true);
+    return this.wasKilled || this.nodes.some(({ running }) => running?.isEnded === true);
+  }
+
+  private get wasKilled(): boolean {
+    return this.groups.some(({ killCount }) => killCount > 0);
   }
 
   /** Call this after closing the sandbox. */

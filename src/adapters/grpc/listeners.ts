@@ -27,6 +27,7 @@ import type {
 } from '../../foundation/ports/index.js';
 import { callerOf, closeServer, listenOn, peekFirstBytes, type Admit, type Protect } from '../tcp/listen.js';
 import { boundAddress, parseAddress } from '../tcp/address.js';
+import { serveAfterPause } from '../tcp/client-holders.js';
 import type { NodePort } from '../peers/node-port.js';
 import { cacheMethods } from './cache-calls.js';
 import {
@@ -291,8 +292,10 @@ export function acceptGrpcConnections(
       const connection = open.get(peerName(socket));
       if (connection === undefined) return;
       if (!isHttp2) return cutOff(connection, 'protocol');
-      connection.caller = callerOf(socket);
-      options.serve(socket, connection.caller);
+      serveAfterPause(socket, () => {
+        connection.caller = callerOf(socket);
+        options.serve(socket, connection.caller);
+      });
     });
   const begin = options.protect?.(identify) ?? identify;
   const asked = parseAddress(address);

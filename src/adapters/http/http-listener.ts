@@ -26,7 +26,7 @@ import type {
   HttpResponse,
 } from '../../foundation/ports/index.js';
 import { boundAddress, formatAddress, parseAddress } from '../tcp/address.js';
-import { addClientHolder } from '../tcp/client-holders.js';
+import { addClientHolder, serveAfterPause } from '../tcp/client-holders.js';
 import { callerOf, closeServer, listenOn, type Admit, type Protect } from '../tcp/listen.js';
 import { TLS_ONLY } from '../tls/tls-acceptor.js';
 import { HttpExchange, HttpHolder, HttpOutput, targetOf, UnsentResponses } from './http-exchange.js';
@@ -159,7 +159,7 @@ function listen(
 function listenerBefore(server: Server, protect: Protect, forHealthChecks: WeakSet<Socket>): TcpServer {
   const begin = protect((socket, isForHealthChecks) => {
     if (isForHealthChecks === true) forHealthChecks.add(socket);
-    server.emit('connection', socket);
+    serveAfterPause(socket, () => server.emit('connection', socket));
   });
   const listener = createTcpServer({ noDelay: true }, (socket) => {
     socket.on('error', () => undefined); // 'close' follows

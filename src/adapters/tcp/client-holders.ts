@@ -15,6 +15,7 @@ const SPARED_BYTES = 8 * 1024 * 1024;
 /** The more memory is missing, the longer the remaining clients are paused. */
 const PAUSE_BYTES_PER_MS = 100 * 1024;
 const PAUSE_MS_MAX = 500;
+const PAUSE_CHECK_MS = 20;
 
 const IPPROTO_TCP = 6;
 const TCP_NOTSENT_LOWAT = 25;
@@ -22,6 +23,8 @@ const TCP_NOTSENT_LOWAT = 25;
 const KERNEL_UNSENT_BYTES = Int32Array.of(64 * 1024);
 
 const holders = new Map<Socket, ClientHolder>();
+/** The pauses that haven't ended. */
+let pauseCount = 0;
 let setSocketOption: GlibcFunction | null = null;
 
 /**
@@ -69,9 +72,25 @@ export function disconnectLargestClients(
   const chosen = largestOf(sizes, excessBytes);
   for (const { socket } of chosen) disconnectClient(socket);
   // Node.js frees much of their memory only some turns later, and the other clients could fill the rest meanwhile.
-  const pauseMs = Math.min(PAUSE_MS_MAX, excessBytes / PAUSE_BYTES_PER_MS);
-  if (chosen.length > 0) for (const holder of holders.values()) holder.pauseFor?.(pauseMs);
+  if (chosen.length > 0) pauseClients(Math.min(PAUSE_MS_MAX, excessBytes / PAUSE_BYTES_PER_MS));
   return chosen.length;
+}
+
+function pauseClients(ms: number): void {
+  for (const holder of holders.values()) holder.pauseFor?.(ms);
+  pauseCount++;
+  setTimeout(() => pauseCount--, ms).unref();
+}
+
+/**
+ * Starts serving a new connection once the clients aren't paused, unless it has closed by then. Its first bytes may already
+ * have been read, with hundreds of requests in them, so pausing it later wouldn't help.
+ */
+export function serveAfterPause(socket: Socket, serve: () => void): void {
+  if (socket.destroyed) return;
+  if (pauseCount === 0) return serve();
+  // Each connection has its own timer, so that one of them can cause the next pause before the others are served.
+  setTimeout(serveAfterPause, PAUSE_CHECK_MS, socket, serve).unref();
 }
 
 /**

@@ -10,6 +10,7 @@ import {
   PREFACE_MS,
   type GrpcServerLimits,
 } from '../../../../src/adapters/grpc/listeners.js';
+import { addClientHolder, disconnectLargestClients } from '../../../../src/adapters/tcp/client-holders.js';
 import {
   type Counter,
   encodeUtf8,
@@ -425,4 +426,21 @@ it('L12 a client that sends much while its password is checked waits for a windo
     client.call('Set', { key: Buffer.from('k'), value: Buffer.alloc(MIB) }),
   );
   expect((await Promise.all(calls)).map(({ message }) => message)).toEqual(calls.map(() => ''));
+});
+
+it('serves no new connection while clients are paused near the memory limit', async () => {
+  const { port, served } = await accept({});
+  const [early, late] = [await connect(port), await connect(port)];
+  early.write(PREFACE);
+  await expect.poll(() => served.length).toBe(1);
+  vi.useFakeTimers({ toFake: ['setTimeout'] });
+  closers.push(() => void vi.useRealTimers());
+  addClientHolder(served[0] as net.Socket, { heldBytes: 100 * MIB, disconnect: () => undefined });
+  expect(disconnectLargestClients(100 * MIB, new Map())).toBe(1);
+  late.write(PREFACE);
+  for (let turn = 0; turn < 20; turn++) await new Promise(setImmediate);
+  expect(served).toHaveLength(1);
+  vi.advanceTimersByTime(1000);
+  vi.useRealTimers();
+  await expect.poll(() => served.length).toBe(2);
 });
