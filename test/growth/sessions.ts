@@ -1,4 +1,6 @@
 /** A web session store that grows. It sends the same commands as connect-redis, and compares every read with a model. */
+import { createHash } from 'node:crypto';
+
 import type { Prng } from '../../src/foundation/base/index.js';
 import type { Reply } from '../../chaos/clients/resp-client.js';
 import { itemsOf, type Outcome, type Round, type Workload } from '../../chaos/workloads/workload.js';
@@ -82,8 +84,12 @@ export class SessionWorkload implements Workload {
     }
   }
 
+  /** The value doesn't compress, because shards split by their stored size. */
   private valueOf(key: string, version: number): string | null {
-    return version === ABSENT ? null : ''.padEnd(this.valueBytes, `${key} version ${version};`);
+    if (version === ABSENT) return null;
+    const name = `${key} version ${version};`;
+    const noise = createHash('shake256', { outputLength: this.valueBytes }).update(name).digest('base64');
+    return (name + noise).slice(0, this.valueBytes);
   }
 
   private compare({ key, version, unknown }: Session, found: Reply | undefined): void {
