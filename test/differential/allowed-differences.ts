@@ -93,6 +93,11 @@ const REJECTIONS = {
     needsScript: true,
     needsShards: true,
   },
+  'in scripts, between shards': {
+    error: /^-CROSSSLOT (in the other database this key|a script that runs across shards cannot use MOVE)/,
+    needsScript: true,
+    needsShards: true,
+  },
 } as const;
 type Rejection = keyof typeof REJECTIONS;
 

@@ -14,6 +14,7 @@ import { multibulk } from './server/api/resp/resp-harness.js';
 const CROSS_SLOT = '-CROSSSLOT no\r\n';
 const NOT_IN_SCRIPT = '-ERR This Redis command is not allowed from script\r\n';
 const PARTIAL = "-ERR 'keys' in a script would miss the keys of other shards\r\n";
+const ELSEWHERE = '-CROSSSLOT in the other database this key belongs to another shard\r\n';
 const NON_LOCAL = '-ERR Script attempted to access a non local key\r\n';
 const BAD_FORMAT = '-ERR Bad data format\r\n';
 const CALL = 'EVAL|return redis.call(unpack(ARGV))|0';
@@ -22,6 +23,10 @@ const array = (words: string): string => multibulk(...words.split(' '));
 it.each([
   [8, 'RENAME|a|b', '+OK\r\n', CROSS_SLOT, Verdict.different],
   [8, `${CALL.replace('|0', '|1|a')}|GET|a`, '$-1\r\n', NON_LOCAL, Verdict.different],
+  [8, `${CALL}|COPY|a|b|DB|2`, ':1\r\n', ELSEWHERE, Verdict.ends],
+  [1, `${CALL}|COPY|a|b|DB|2`, ':1\r\n', ELSEWHERE, Verdict.different],
+  [8, `${CALL}|COPY|a|b`, ':1\r\n', CROSS_SLOT, Verdict.different],
+  [8, 'MOVE|a|2', ':1\r\n', ELSEWHERE, Verdict.different],
   [1, 'RENAME|a|b', '+OK\r\n', CROSS_SLOT, Verdict.different],
   [8, 'DEL|a|b', ':0\r\n', CROSS_SLOT, Verdict.different],
   [1, `${CALL}|FLUSHDB`, '+OK\r\n', NOT_IN_SCRIPT, Verdict.ends],
