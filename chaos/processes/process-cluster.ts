@@ -295,12 +295,17 @@ export function statusOf(grpc: string): Promise<StatusJson | null> {
   );
 }
 
-/**
- * Leaves a ready cluster no reason to move a leadership: it turns load balancing off, and gives every group its
- * preferred leader, which would otherwise take over about ten seconds after another replica has won the first election.
- */
+/** Leaves a ready cluster no reason to move a leadership. */
 export async function settleLeaders(grpc: string): Promise<void> {
   await callAt(grpc, 'config', { action: 'set', name: 'balance.load', value: 'off' });
+  await placeLeaders(grpc);
+}
+
+/**
+ * Gives every group its preferred leader, which would otherwise take over about ten seconds after another replica has won
+ * the first election.
+ */
+export async function placeLeaders(grpc: string): Promise<void> {
   await until(async () => {
     const { shards } = await callAt(grpc, 'cluster', { forwarded: false });
     const misplaced = shards.filter(({ leader, replicas }) => leader !== replicas[0]?.node);

@@ -6,6 +6,7 @@ import { spawnSync } from 'node:child_process';
 import path from 'node:path';
 
 import { freePorts } from '../../../chaos/processes/own-ports.js';
+import { placeLeaders } from '../../../chaos/processes/process-cluster.js';
 import { inDirectory, type BenchContext, type RunningSystem } from '../bench-context.js';
 import { fetchSlotMap } from '../load/slot-map.js';
 import { until, type Child } from '../processes/children.js';
@@ -66,6 +67,7 @@ export async function startCluster(
   );
   await until(() => allRespond(nodes.httpPorts, '/readyz'), 'the nodes are ready', START_MS_MAX);
   await disableAutoSplit(context, nodes, directory);
+  await placeLeaders(`127.0.0.1:${nodes.grpcPorts[0]}`);
   await untilLeadersAreStable(nodes);
   return nodes;
 }
