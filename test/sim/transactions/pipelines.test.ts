@@ -17,7 +17,8 @@ const sets = (count: number, tags = TAGS): string[][] => times(count, (i) => ['S
 const gets = (count: number): string[][] => times(count, (i) => ['GET', keyAt(i)]);
 const batchedBy = ({ life }: Machine): number => life?.metrics.sum('cross_shard_batched_total') ?? 0;
 
-test('X11 a pipeline takes a few round trips, however often it changes shards', () => {
+/** `via` leads none of the three shards. */
+function remoteLeaders(): { world: TransactionWorld; via: Machine; leaders: Machine[] } {
   const world = new TransactionWorld(1, 5);
   world.set('rebalance', 'manual');
   const leaders = [PARTICIPANT, 2, PRIMARY].map((shard) => world.leaderOf(shard));
@@ -25,6 +26,11 @@ test('X11 a pipeline takes a few round trips, however often it changes shards', 
     world.cluster.machines.find((machine) => !leaders.includes(machine)),
     'node',
   );
+  return { world, via, leaders };
+}
+
+test('X11 a pipeline takes a few round trips, however often it changes shards', () => {
+  const { world, via } = remoteLeaders();
   const roundTripMs = 60;
   world.network.setQuality({ delayMs: [roundTripMs / 2, roundTripMs / 2] });
   const roundTripsOf = (commands: string[][]): number => {
@@ -211,14 +217,8 @@ test('while a shard has no majority, only the keys of the batches that it was co
 });
 
 test('a long pipeline is batched again soon after its shards were slow', () => {
-  const world = new TransactionWorld(1, 5);
-  world.set('rebalance', 'manual');
+  const { world, via } = remoteLeaders();
   world.set('limits.requestTimeoutMs', '5000');
-  const leaders = [PARTICIPANT, 2, PRIMARY].map((shard) => world.leaderOf(shard));
-  const via = must(
-    world.cluster.machines.find((machine) => !leaders.includes(machine)),
-    'node',
-  );
   sendRedis(world, via, sets(500))();
   world.network.setQuality({ delayMs: [30, 30] });
   world.run(1000);
@@ -231,4 +231,37 @@ test('a long pipeline is batched again soon after its shards were slow', () => {
   expect(replies()).toEqual(times(500, String));
   // Alone, the reads would take hundreds of round trips.
   expect(world.loop.now() - startMs).toBeLessThan(5000);
+});
+
+test('a pipeline of reads takes a few round trips although its keys keep changing', () => {
+  const { world, via, leaders } = remoteLeaders();
+  sendRedis(
+    world,
+    via,
+    TAGS.map((key) => ['SET', key, '0']),
+  )();
+  const roundTripMs = 60;
+  world.network.setQuality({ delayMs: [roundTripMs / 2, roundTripMs / 2] });
+  for (const [at, key] of TAGS.entries()) {
+    const stream = world.network.connectStream(
+      world.loop.owner(),
+      leaders[at]?.settings.resp[0]?.address ?? '',
+      { onData: () => undefined, onDrain: () => undefined, onClose: () => undefined },
+    );
+    const increment = (): void => {
+      stream.write(encodeRequest(['INCR', key]));
+      world.loop.schedule(world.loop.owner(), roundTripMs / 2, increment);
+    };
+    increment();
+  }
+  world.run(1000);
+  const roundTripsOf = (count: number): number => {
+    const startMs = world.loop.now();
+    const reads = times(count, (i) => ['GET', TAGS[i % TAGS.length] as string]);
+    const counts = sendRedis(world, via, reads)().map(Number);
+    counts.forEach((each, i) => expect(each).toBeGreaterThanOrEqual(counts[i - TAGS.length] ?? 1));
+    return Math.floor((world.loop.now() - startMs) / roundTripMs - 1.5);
+  };
+  // Each read takes two round trips if it runs alone.
+  expect([7, 60, 300].map(roundTripsOf)).toEqual([13, 11, 11]);
 });

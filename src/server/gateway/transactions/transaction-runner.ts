@@ -56,6 +56,8 @@ const BATCH_STEP_MS_MAX = 500;
 const LEFT_AFTER_LOCK_MS_MAX = 1000;
 /** The requests of a failed batch are tried again in this many batches. */
 const SPLIT_COUNT = 4;
+/** Taking shared locks costs a commit in each shard, which takes about as long as this many reads in turn. */
+const READS_PER_COMMIT = 3;
 /** See `Batcher`. Reads gather sooner, because they don't have to wait for a disk. */
 const READ_LOAD_MAX = 25;
 const WRITE_LOAD_MAX = 100;
@@ -123,6 +125,16 @@ class ClientMember implements Member {
   /** Unrelated scripts would have more of their values copied together than alone. */
   get needsCommonKey(): boolean {
     return this.kind === 'script';
+  }
+
+  /**
+   * Returns the requests that wait for locks in their next attempt. A batch of reads is divided instead, except for a long
+   * pipeline, which would end up running one read at a time for as long as its keys keep changing.
+   */
+  toLockAfterConflict(isBatch: boolean): readonly HeldRequest[] {
+    if (!this.isRead || !isBatch) return this.requests;
+    const reads = this.requests.filter((held) => isInOneShard(held) && !held.isOrdered);
+    return reads.length > READS_PER_COMMIT * new Set(this.views).size ? reads : [];
   }
 }
 
@@ -323,7 +335,7 @@ export class TransactionRunner {
         // moving the deadline.
         if ((attempt.isOrdered || outcome.kind === 'failed') && extendedMs > 0)
           this.shortenDeadline(first, extendedMs);
-        this.prepareRetry(requests, views, isRead, outcome);
+        this.prepareRetry(members, views, outcome);
         if (outcome.kind === 'failed' && slowShard !== null && sameKeysIn.includes(slowShard))
           this.failAfterWait(members, outcome.result);
         for (const each of members) this.finish(each, null);
@@ -390,11 +402,11 @@ export class TransactionRunner {
   }
 
   private prepareRetry(
-    requests: readonly HeldRequest[],
+    members: readonly ClientMember[],
     views: ReadonlyMap<GroupId, ShardView>,
-    isRead: boolean,
     outcome: Outcome,
   ): void {
+    const requests = members.flatMap((each) => each.requests);
     const first = requests[0] as HeldRequest;
     const isBatch = requests.length > 1;
     const slowShard = slowShardOf(outcome);
@@ -406,8 +418,11 @@ export class TransactionRunner {
     }
     if (outcome.kind === 'conflict' && !isBatch) first.isLong ||= outcome.isLong;
     if (slowShard !== null) this.deps.slowShards.set(slowShard, this.deps.now());
+    const locking = new Set(
+      outcome.kind === 'conflict' ? members.flatMap((each) => each.toLockAfterConflict(isBatch)) : [],
+    );
     for (const held of requests) {
-      if (outcome.kind === 'conflict' && !(isRead && isBatch)) held.isOrdered = true;
+      if (locking.has(held)) held.isOrdered = true;
       else if (
         slowShard !== null &&
         held.shards.includes(slowShard) &&
