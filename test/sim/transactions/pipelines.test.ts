@@ -18,8 +18,17 @@ const gets = (count: number): string[][] => times(count, (i) => ['GET', keyAt(i)
 const batchedBy = ({ life }: Machine): number => life?.metrics.sum('cross_shard_batched_total') ?? 0;
 
 /** `via` leads none of the three shards. */
-function remoteLeaders(): { world: TransactionWorld; via: Machine; leaders: Machine[] } {
+function remoteLeaders(electionTicks?: number): {
+  world: TransactionWorld;
+  via: Machine;
+  leaders: Machine[];
+} {
   const world = new TransactionWorld(1, 5);
+  for (const machine of electionTicks === undefined ? [] : world.cluster.machines) {
+    world.cluster.crash(machine, 'kill');
+    Object.assign(machine.settings.raft, { electionTicks });
+    world.restart(machine);
+  }
   world.set('rebalance', 'manual');
   const leaders = [PARTICIPANT, 2, PRIMARY].map((shard) => world.leaderOf(shard));
   const via = must(
@@ -264,4 +273,31 @@ test('a pipeline of reads takes a few round trips although its keys keep changin
   };
   // Each read takes two round trips if it runs alone.
   expect([7, 60, 300].map(roundTripsOf)).toEqual([13, 11, 11]);
+});
+
+test('a pipeline of reads stays a batch while all of its shards are slow', () => {
+  const { world, via } = remoteLeaders(40);
+  world.set('limits.requestTimeoutMs', '5000');
+  sendRedis(world, via, sets(200))();
+  const roundTripMs = 300;
+  world.network.setQuality({ delayMs: [roundTripMs / 2, roundTripMs / 2] });
+  world.run(3000);
+  const startMs = world.loop.now();
+  expect(sendRedis(world, via, gets(200))()).toEqual(times(200, String));
+  expect(Math.floor((world.loop.now() - startMs) / roundTripMs - 1.5)).toBe(5);
+});
+
+test('a pipeline of reads gets its replies up to the first that needs a lost shard', () => {
+  const world = new TransactionWorld(1, 5);
+  const { participantOnly, primaryOnly } = world.separate([PRIMARY]);
+  const via = must(participantOnly[0], 'node');
+  sendRedis(world, via, sets(30))();
+  for (const machine of primaryOnly) world.cluster.crash(machine, 'kill');
+  const order = [0, 1, 3, 4, 6, 7, 2, 9, 10];
+  const replies = sendRedis(
+    world,
+    via,
+    order.map((i) => ['GET', keyAt(i)]),
+  )();
+  expect(replies).toEqual(order.map((i) => (i === 2 ? expect.stringMatching(/^CLUSTERDOWN/) : String(i))));
 });

@@ -122,6 +122,11 @@ class ClientMember implements Member {
     return this.requests[0]?.isOrdered === false;
   }
 
+  /** It takes no locks, and its client's later requests would wait for a slow shard anyway. */
+  get holdsUpNobody(): boolean {
+    return this.isRead && this.requests[0]?.isInOrder === true && !this.requests[0].isOrdered;
+  }
+
   /** Unrelated scripts would have more of their values copied together than alone. */
   get needsCommonKey(): boolean {
     return this.kind === 'script';
@@ -398,7 +403,9 @@ export class TransactionRunner {
   private stepDeadlineOf(members: readonly ClientMember[], hasSameKeys: boolean): MonoMs {
     const nowMs = this.deps.now();
     const earliest = members.reduce((least, { deadline }) => Math.min(least, deadline), Infinity);
-    return hasSameKeys ? earliest : nowMs + Math.min(BATCH_STEP_MS_MAX, (earliest - nowMs) / 2);
+    const waitMsMax =
+      members.length === 1 && members[0]?.holdsUpNobody === true ? Infinity : BATCH_STEP_MS_MAX;
+    return hasSameKeys ? earliest : nowMs + Math.min(waitMsMax, (earliest - nowMs) / 2);
   }
 
   private prepareRetry(
