@@ -25,6 +25,14 @@ export interface CommonOptions extends TlsOptions, LoginFlags {
   readonly watch?: boolean;
 }
 
+/** These commands don't connect to a cluster as its administrator, and reject the options for that. */
+const LOCAL_COMMAND =
+  /^quorate (assess|cert|completion|config check|context|dev|proxy|recover-meta|server)( |$)| --(data|help)\b/;
+
+export function takesConnectionOptions(command: string): boolean {
+  return command.startsWith('quorate ') && !LOCAL_COMMAND.test(command);
+}
+
 export class CommandRun extends AdminClient {
   /**
    * Whether this run prints the refreshes of `--watch`. JSON is then printed on one line, and text replaces the
@@ -63,7 +71,7 @@ export class CommandRun extends AdminClient {
 
   /** Appends the user's connection options to a suggested command, so that it reaches the same cluster. */
   asTyped(command: string): string {
-    if (!command.startsWith('quorate ') || / --(data|help)\b/.test(command)) return command;
+    if (!takesConnectionOptions(command)) return command;
     const { context, endpoint, tls, tlsCa, tlsCert, tlsKey, user, passwordFile, tokenFile } = this.options;
     const given = {
       context,

@@ -6,6 +6,7 @@ import { beforeAll, expect, it } from 'vitest';
 import { ALERTS } from '../../../scripts/docs/alerts.js';
 import { addCommands, COMMANDS } from '../../../src/cli/command-list.js';
 import { flattenCommands, type CommandNode } from '../../../src/cli/commands/completion.js';
+import { takesConnectionOptions } from '../../../src/cli/runtime/command-run.js';
 import { examplesOf } from '../../../src/cli/runtime/command-setup.js';
 import { FakeCluster } from '../../support/clients/cluster-replies.js';
 import { runCommand } from '../../support/clients/command-line.js';
@@ -65,6 +66,19 @@ it('the commands in the text of the production checklist exist', () => {
   const commands = page.match(/(?<=`)quorate [^`]+/g) ?? [];
   expect(commands).toContain('quorate doctor');
   expect(commands.filter((command) => problemOf(command) !== null)).toEqual([]);
+});
+
+it('advice adds connection options only to the commands that accept them', () => {
+  const leavesOf = (command: Command, path: string): [string, Command][] =>
+    command.commands.length === 0
+      ? [[path, command]]
+      : command.commands.flatMap((child) => leavesOf(child, `${path} ${child.name()}`));
+  const wrong = leavesOf(program, 'quorate').filter(
+    ([path, { options }]) =>
+      takesConnectionOptions(path) !== options.some(({ long }) => long === '--endpoint'),
+  );
+  // That one saves the options instead of using them.
+  expect(wrong.map(([path]) => path)).toEqual(['quorate context set']);
 });
 
 it("every command's help starts with examples that use existing commands and flags, and lists exit codes", async () => {
