@@ -30,7 +30,7 @@ import {
 } from './clients/coordination.js';
 import { LargeClients } from './clients/large-clients.js';
 import { runFinalReads } from './clients/last-reads.js';
-import { ImpatientReader } from './clients/impatient-reader.js';
+import { readImpatiently } from './clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from './clients/key-watcher.js';
 import { NearClients } from './clients/near-clients.js';
 import { PROXY_FLAGS, ProxyClients } from './clients/proxy-clients.js';
@@ -234,7 +234,7 @@ export async function runChaos(sandbox: Sandbox, options: ChaosOptions): Promise
     watcher.run(),
     ...workersOf(context, prng, options, callOrder).map((worker) => worker.run()),
     ...cluster.respAddresses.map((_, node) =>
-      new ImpatientReader(context, tagsOf(ranges), prng.stream(`reader ${node}`), node).run(),
+      readImpatiently(context, tagsOf(ranges), prng.stream(`reader ${node}`), node),
     ),
     ...(feeds === null ? [] : [feeds.run(() => context.isOver)]),
   ].map((client) => attempts.run('a client', client));

@@ -10,28 +10,43 @@ import { pulseKey, PULSE_MS } from './pulse.js';
 import { record, REPLY_MS_MAX, type ClientContext, type RespConnection } from './workers.js';
 import type { WorkloadResult } from './workloads.js';
 
-/** The number of reads that are sent every `PULSE_MS`. */
-const READS = 4;
+/** The number of reads that each connection sends every `PULSE_MS`. */
+const READS = 2;
 const FAILED: WorkloadResult = { status: 'fail', output: null };
 
-export class ImpatientReader {
+/**
+ * Reads from the node with this zero-based index in the list of addresses. One connection keeps its order, so its reads run in
+ * batches. The other waives it, so its reads reach the healthy shards while another shard is down.
+ */
+export async function readImpatiently(
+  context: ClientContext,
+  tags: readonly string[],
+  prng: Prng,
+  node: number,
+): Promise<void> {
+  await Promise.all(
+    [false, true].map((waivesOrder) =>
+      new ImpatientReader(context, tags, prng.stream(`waives ${waivesOrder}`), node, waivesOrder).run(),
+    ),
+  );
+}
+
+class ImpatientReader {
   private connection: RespConnection | null = null;
 
   constructor(
     private readonly context: ClientContext,
     private readonly tags: readonly string[],
     private readonly prng: Prng,
-    /** The node's zero-based index in the list of addresses. */
     private readonly node: number,
+    private readonly waivesOrder: boolean,
   ) {}
 
   async run(): Promise<void> {
     const { context, tags, prng } = this;
     let lastRead = Promise.resolve();
     while (!context.isOver) {
-      this.connection ??= await context
-        .connectResp(context.addresses()[this.node] as string)
-        .catch(() => null);
+      this.connection ??= await this.connect().catch(() => null);
       for (let i = 0; i < READS && this.connection !== null; i++)
         lastRead = this.read(this.connection, pulseKey(prng.pick(tags), context.nowNs()));
       await sleep(PULSE_MS);
@@ -39,6 +54,13 @@ export class ImpatientReader {
     // Closing the connection would fail the reads in flight, without any fault. Their replies arrive in order.
     await Promise.race([lastRead, sleep(REPLY_MS_MAX, undefined, { ref: false })]);
     this.connection?.close();
+  }
+
+  private async connect(): Promise<RespConnection> {
+    const connection = await this.context.connectResp(this.context.addresses()[this.node] as string);
+    // The node may be paused, so the reads don't wait for this reply.
+    if (this.waivesOrder) connection.call('CLIENT', 'NO-ORDER', 'ON').catch(() => undefined);
+    return connection;
   }
 
   private async read(connection: RespConnection, key: string): Promise<void> {

@@ -15,7 +15,7 @@ import { History } from '../history/history-record.js';
 import { NO_CPU_RECORD } from '../processes/cpu-meter.js';
 import { until } from '../processes/process-cluster.js';
 import { Attempts } from '../attempts.js';
-import { ImpatientReader } from '../clients/impatient-reader.js';
+import { readImpatiently } from '../clients/impatient-reader.js';
 import { beginWatch, KeyWatcher } from '../clients/key-watcher.js';
 import { runFinalReads } from '../clients/last-reads.js';
 import { pulse, warmUp } from '../clients/pulse.js';
@@ -176,9 +176,7 @@ class RunOnRunning {
       ...workersOf(context, prng, options)
         .filter((worker) => addresses.length > 0 || worker instanceof SdkWorker)
         .map((worker) => worker.run()),
-      ...addresses.map((_, i) =>
-        new ImpatientReader(context, tagsOf(ranges), prng.stream(`reader ${i}`), i).run(),
-      ),
+      ...addresses.map((_, i) => readImpatiently(context, tagsOf(ranges), prng.stream(`reader ${i}`), i)),
     ].map((client) => attempts.run('a client', client));
     const playing = attempts.run('injecting faults', this.faults.run(kinds, prng.stream('faults')));
     if (kinds.length === 0)

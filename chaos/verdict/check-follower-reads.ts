@@ -1,7 +1,7 @@
 /**
  * Checks that followers answered linearizable reads in the run's mode. If they had sent all reads to their leaders,
  * `linearizable` would say nothing about them. So this is part of the verdict on safety, and its minimum is low enough
- * for any machine: chaos/clients/impatient-reader.ts alone sends each node 20 reads per second.
+ * for any machine: chaos/clients/impatient-reader.ts alone sends each node 10 reads per second that wait for no other shard.
  */
 import type { ReadsMode } from '../evidence.js';
 import { totalOf, type FollowerReadCounts } from '../follower-reads.js';
