@@ -57,7 +57,9 @@ it('inputs for RESP and HTTP do no harm, and leave nothing behind', async () => 
   const hasReply = (received: Buffer): boolean => (replies += received.toString('latin1')) === '';
   await fuzzer.playRound({ ...sources.http, draw: (prng) => ({ ...sources.http.draw(prng), hasReply }) }, 1);
   // Some inputs get past the API's login and schemas, and some don't.
-  expect(replies).toMatch(/200 OK\r\nquorate-correlation-id(.+\r\n)*content-type: application\/json/);
+  expect(replies).toMatch(
+    /200 OK\r\n(.+\r\n)*quorate-correlation-id(.+\r\n)*content-type: application\/json/,
+  );
   expect(replies).toContain('"code":"INVALID_ARGUMENT"');
   await fuzzer.checkGrowth();
 });

@@ -36,8 +36,14 @@ async function timedOut(): Promise<number> {
 }
 
 /** Writes until stopped, and counts the replies by their first word. */
-async function flood(address: string, name: string, responses: Map<string, number>): Promise<void> {
+async function flood(
+  address: string,
+  name: string,
+  noOrder: string,
+  responses: Map<string, number>,
+): Promise<void> {
   const client = await RespClient.connect(address);
+  expect(await client.call('CLIENT', 'NO-ORDER', noOrder)).toBe('OK');
   for (let round = 0; round < ROUNDS; round++) {
     const replies = await client.callAll(
       Array.from({ length: PIPELINED }, (_, i) => ['SET', `${name}:${i}`, VALUE]),
@@ -50,18 +56,21 @@ async function flood(address: string, name: string, responses: Map<string, numbe
   client.close();
 }
 
-it(
-  'a forwarded flood starts no election, every command gets a reply, and the cluster is healthy afterward',
+it.for([
+  { how: 'forwarded', noOrder: 'ON', metric: 'quorate_forward_total' },
+  { how: 'batched', noOrder: 'OFF', metric: 'quorate_cross_shard_batched_total' },
+])(
+  'a $how flood starts no election, every command gets a reply, and the cluster is healthy afterward',
   { timeout: 120_000 },
-  async () => {
+  async ({ noOrder, metric }) => {
     const [entry] = nodes as [ServerNode];
     const before = {
       timedOut: await timedOut(),
-      forwards: await figureOf(entry, 'quorate_forward_total'),
+      sent: await figureOf(entry, metric),
     };
     const responses = new Map<string, number>();
     await Promise.all(
-      Array.from({ length: CONNECTIONS }, (_, i) => flood(entry.resp, `flood${i}`, responses)),
+      Array.from({ length: CONNECTIONS }, (_, i) => flood(entry.resp, `flood${i}`, noOrder, responses)),
     );
     console.log(`flood: ${[...responses].map(([word, count]) => `${count} ${word}`).join(', ')}`);
     const total = [...responses.values()].reduce((sum, count) => sum + count, 0);
@@ -70,8 +79,8 @@ it(
     const honest = ['OK', 'TRYAGAIN', 'CLUSTERDOWN', 'OUTCOMEUNKNOWN'];
     for (const word of responses.keys()) expect(honest).toContain(word);
     expect(responses.get('OK') ?? 0).toBeGreaterThan(total / 2);
-    // Other nodes lead most of the shards, so most commands were forwarded.
-    expect((await figureOf(entry, 'quorate_forward_total')) - before.forwards).toBeGreaterThan(total / 4);
+    // Other nodes lead most of the shards, so most commands were forwarded, alone or in batches.
+    expect((await figureOf(entry, metric)) - before.sent).toBeGreaterThan(total / 4);
     expect(before.timedOut).toBeGreaterThan(0); // the first elections count too, which shows that this is the right metric
     expect(await timedOut()).toBe(before.timedOut);
     for (const node of nodes) {

@@ -182,7 +182,7 @@ describe('quorate config', () => {
     const [client] = clients as [RespClient];
     expect((await config(0, 'set', 'memory.max', '1mb', '--yes')).code).toBe(0);
     const set = async (length: number): Promise<string> => {
-      const reply = await client.call('SET', 'a', 'v'.repeat(length));
+      const reply = await client.call('SET', 'a', fillerOf(length));
       return reply instanceof ReplyError ? reply.text : String(reply);
     };
     await until(async () => (await set(1_000_000)).includes('the command is too large'), 'it is too large');

@@ -31,6 +31,7 @@ import { describeKeys, keysOfCluster, stateOf } from '../../support/clients/clus
 import { SAMPLE_COMMANDS } from '../../support/clients/sample-collections.js';
 import { runCommand, type RanCommand } from '../../support/clients/command-line.js';
 import { Running, Sandbox, until } from '../../../chaos/processes/process-cluster.js';
+import { fillerOf } from '../../support/filler.js';
 import { pace } from '../../support/real-time.mjs';
 
 const VALUE_BYTES_MAX = 200_000;
@@ -411,7 +412,7 @@ describe.skipIf(!hasOldRedis())('a running Redis', () => {
 
   it('I7 that has restarted empty does not make an interrupted import delete its keys', async () => {
     const source = await startRedis();
-    await source.redis.mset('a', 1, 'stuck', 'x'.repeat(5000));
+    await source.redis.mset('a', 1, 'stuck', fillerOf(5000));
     await run('rules set stuck* --max-memory 1kb --evict never');
     const isInForce = async () => {
       const { out } = await run('rules list --json');
